@@ -146,8 +146,8 @@ if wants long servers; then install_s3_programs minio-server seaweedfs garage; f
 if wants s3; then install_s3_programs minio-server seaweedfs; fi
 if wants backup; then install_s3_programs minio-server; fi
 
-# Installing these Debian packages would start servers, so they are only unpacked. test/monitoring/metrics/prometheus.ts,
-# test/support/cluster/etcd.ts, test/backup/ssh/sshd.ts and src/cli/commands/cluster/demo.ts look for them there.
+# Installing these Debian packages would start servers, so they are only unpacked. test/admin/monitoring/metrics/prometheus.ts,
+# test/support/cluster/etcd.ts, test/copies/backup/ssh/sshd.ts and src/cli/commands/cluster/demo.ts look for them there.
 unpack() { # FOLDER PROGRAM PACKAGE PURPOSE
   prefix=${XDG_CACHE_HOME:-$HOME/.cache}/ostraka/$1
   if command -v "$2" >/dev/null 2>&1 || [ -x "$prefix/usr/bin/$2" ] || [ -x "$prefix/usr/sbin/$2" ]; then return; fi

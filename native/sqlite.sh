@@ -14,7 +14,7 @@ folder_of() { node -p 'path.dirname(require.resolve(process.argv[1] + "/package.
 library=$(folder_of better-sqlite3)
 ciphers=$(folder_of better-sqlite3-multiple-ciphers)/deps/sqlite3
 
-# src/index/sqlite/library.ts makes the same test at run time: the module has a cipher, and reports that a directory cannot be read.
+# src/metadata/index/sqlite/library.ts makes the same test at run time: the module has a cipher, and reports that a directory cannot be read.
 is_correct() { # MODULE
   node -e '
     const [, library, nativeBinding] = process.argv, Database = require(library);

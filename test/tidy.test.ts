@@ -59,21 +59,21 @@ const bans: readonly Ban[] = [
   { what: 'a leftover', pattern: /\b(TODO|FIXME|XXX|HACK)\b/, allowed: [] },
   { what: 'a silenced type error', pattern: /@ts-(ignore|nocheck|expect-error)/, allowed: [] },
   { what: 'a second logger type', pattern: /'info' \| 'warn'/, allowed: ['src/base/log.ts'] },
-  { what: 'a second root inode constant', pattern: /\bconst ROOT(_INO)? =/, allowed: ['src/index/schema/inode-row.ts'] },
+  { what: 'a second root inode constant', pattern: /\bconst ROOT(_INO)? =/, allowed: ['src/metadata/index/schema/inode-row.ts'] },
   {
     what: 'synchronous file I/O',
     pattern: /\b(readFileSync|writeFileSync|openSync|fsyncSync|readdirSync|statSync|execSync|spawnSync)\(/,
-    // The calls in src/index run on the replicas' thread, like SQLite, so a hung disk blocks neither the event loop nor Node's thread pool.
+    // The calls in src/metadata/index run on the replicas' thread, like SQLite, so a hung disk blocks neither the event loop nor Node's thread pool.
     // The logger writes synchronously and rotates its file between two lines. The service manager reads only /proc.
     // The system's certificate authorities are read once, as OpenSSL does it.
     allowed: [
       'src/base/net/trust.ts',
       'src/cli/',
-      'src/index/sqlite/log-entries.ts',
-      'src/index/sqlite/replica-worker.ts',
-      'src/index/sqlite/sqlite-shortage.ts',
-      'src/process/logger.ts',
-      'src/process/service-manager.ts',
+      'src/metadata/index/sqlite/log-entries.ts',
+      'src/metadata/index/sqlite/replica-worker.ts',
+      'src/metadata/index/sqlite/sqlite-shortage.ts',
+      'src/pool/process/logger.ts',
+      'src/pool/process/service-manager.ts',
     ],
   },
 ];
@@ -97,7 +97,7 @@ function banned({ path, text }: Source): string[] {
 /** The ways to open a connection, and the files beside src/base/net/ that may use each. */
 const WAYS_OUT: readonly (readonly [RegExp, ...string[]])[] = [
   [/import \{[^}]*(?<!type )\b(request|get|Agent|globalAgent)\b[^}]*\} from 'node:https?'|'(undici|node:http2)'/],
-  [/(import\(|import (\* as )?\w+ from )'node:(https?|net|tls)'/, 'config/s3-settings.ts', 'frontend/s3/http/listener.ts'],
+  [/(import\(|import (\* as )?\w+ from )'node:(https?|net|tls)'/, 'pool/config/s3-settings.ts', 'frontend/s3/http/listener.ts'],
   [/(await|return|void|[=(]|=>) ?fetch\(|globalThis\.fetch|new WebSocket\(/, 'web/'],
   // Peers prove that they know the cluster's secret, and trust no authority.
   [/import \{[^}]*\bconnect\b[^}]*\} from 'node:tls'|rejectUnauthorized|checkServerIdentity/, 'cluster/peers/peers.ts'],
@@ -110,8 +110,8 @@ const WAYS_OUT: readonly (readonly [RegExp, ...string[]])[] = [
     'cluster/routing/transfer-workers.ts',
   ],
   // These libraries get their agents or their trust from src/base/net/.
-  [/new (\w+\.)?S3(Client)?\(|'@aws-sdk\/credential-/, 'disk/s3/s3-client.ts', 'disk/s3/credentials.ts'],
-  [/ChannelCredentials|'@nats-io\/transport/, 'cluster/etcd/endpoint.ts', 'targets/nats.ts'],
+  [/new (\w+\.)?S3(Client)?\(|'@aws-sdk\/credential-/, 'data/disk/s3/s3-client.ts', 'data/disk/s3/credentials.ts'],
+  [/ChannelCredentials|'@nats-io\/transport/, 'cluster/etcd/endpoint.ts', 'copies/targets/nats.ts'],
 ];
 
 function opensConnection({ path, text }: Source): boolean {

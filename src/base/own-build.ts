@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { promisify } from 'node:util';
 
 /** These folders define what the daemon and an S3 worker exchange. */
-const FOLDERS = ['base', 'frontend/s3', 'namespace'];
+const FOLDERS = ['base', 'frontend/s3', 'engine/namespace'];
 /** This keeps Node's threads busy with few descriptors. */
 const FILES_AT_A_TIME = 16;
 const read = promisify(readFile);

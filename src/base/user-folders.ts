@@ -49,7 +49,7 @@ export function foldersOf(env: NodeJS.ProcessEnv, uid: number): Folders {
   };
 }
 
-/** Returns the files with which a host proves that it belongs to a cluster. src/hosts/README.md describes them. */
+/** Returns the files with which a host proves that it belongs to a cluster. src/cluster/hosts/README.md describes them. */
 export function hostFiles({ config }: Folders, cluster: string) {
   const folder = join(config, `${cluster}.host`);
   const at = (name: string): string => join(folder, name);

@@ -5,7 +5,7 @@ import '../base/async/limit-imports.js';
 import { mayHaveStraySockets } from '../base/async/stray-sockets.js';
 import { isBug, onBug, reportIfBug } from '../base/bugs.js';
 import { asOperatingError, OperatingError } from '../base/errors.js';
-import { ownFolders } from '../config/folders.js';
+import { ownFolders } from '../pool/config/folders.js';
 import { runCommand } from './program.js';
 import { exitCodeOf, exitCodes } from './shared/exit-codes.js';
 import { Output } from './shared/output.js';

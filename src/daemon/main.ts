@@ -14,25 +14,25 @@ import { asOperatingError } from '../base/errors.js';
 import { DAEMON_NICE_STEPS } from '../base/limits.js';
 import type { Log } from '../base/log.js';
 import { nativeIo } from '../base/native/native-io.js';
-import { nodeNotRunning } from '../config/cluster-settings.js';
-import { ownFolders, poolPaths } from '../config/folders.js';
-import { parseMountOptions } from '../config/mount-options.js';
-import { readDefinition } from '../config/pool-definition.js';
-import { settleState } from '../config/state-on-disks.js';
-import { summaryOf, type StatusReport } from '../monitoring/api/status-report.js';
-import type { OfflineLead } from '../node/partition/lead-offline.js';
-import { concealedLog } from '../process/concealed-log.js';
-import { errorMessage } from '../process/error-message.js';
-import { KeptListeners } from '../process/kept-listeners.js';
-import { inheritedKeys } from '../process/key-descriptor.js';
-import { daemonCommand, SERVE, type LaunchMessage } from '../process/launch.js';
-import { startWatchdog } from '../process/liveness.js';
-import { stderrLog } from '../process/logger.js';
-import { keepMemory } from '../process/memory-keeper.js';
-import { sendToParent } from '../process/parent-channel.js';
-import { serviceManagerOf, type ServiceManager } from '../process/service-manager.js';
-import { execNextDaemon, CONNECTION_NAME, takeoverOf, type Takeover } from '../process/takeover.js';
-import { checkDescriptorLimit } from '../storage/segments/descriptor-budget.js';
+import { nodeNotRunning } from '../pool/config/cluster-settings.js';
+import { ownFolders, poolPaths } from '../pool/config/folders.js';
+import { parseMountOptions } from '../pool/config/mount-options.js';
+import { readDefinition } from '../pool/config/pool-definition.js';
+import { settleState } from '../pool/config/state-on-disks.js';
+import { summaryOf, type StatusReport } from '../admin/monitoring/api/status-report.js';
+import type { OfflineLead } from '../cluster/node/partition/lead-offline.js';
+import { concealedLog } from '../pool/process/concealed-log.js';
+import { errorMessage } from '../pool/process/error-message.js';
+import { KeptListeners } from '../pool/process/kept-listeners.js';
+import { inheritedKeys } from '../pool/process/key-descriptor.js';
+import { daemonCommand, SERVE, type LaunchMessage } from '../pool/process/launch.js';
+import { startWatchdog } from '../pool/process/liveness.js';
+import { stderrLog } from '../pool/process/logger.js';
+import { keepMemory } from '../pool/process/memory-keeper.js';
+import { sendToParent } from '../pool/process/parent-channel.js';
+import { serviceManagerOf, type ServiceManager } from '../pool/process/service-manager.js';
+import { execNextDaemon, CONNECTION_NAME, takeoverOf, type Takeover } from '../pool/process/takeover.js';
+import { checkDescriptorLimit } from '../data/storage/segments/descriptor-budget.js';
 import { Daemon } from './daemon.js';
 import { reopenWhenWritable } from './reopen.js';
 
@@ -203,7 +203,7 @@ async function main([name = '', mountpoint = '', options = '', work]: readonly s
     const mountOptions = parseMountOptions([options]);
     const progress = progressReporter(manager);
     if (definition.cluster !== undefined && (work === 'check' || work === 'index import'))
-      lead = await (await import('../node/partition/lead-offline.js')).leadDefinedPartition(folders, definition, keys, log);
+      lead = await (await import('../cluster/node/partition/lead-offline.js')).leadDefinedPartition(folders, definition, keys, log);
     else if (definition.cluster !== undefined) {
       const { cluster } = definition;
       if (work === undefined) {

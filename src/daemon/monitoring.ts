@@ -2,14 +2,14 @@
 import type { Origin, LoginReport, ReceiverStore } from '../admin/api/host.js';
 import { systemClock } from '../base/async/clock.js';
 import { refuse } from '../base/errors.js';
-import type { ConsoleSettings } from '../config/console-settings.js';
-import { EventService } from '../monitoring/alerts/event-service.js';
-import { changeReceivers } from '../monitoring/alerts/receivers.js';
-import type { ConsoleReport } from '../monitoring/api/server-report.js';
-import type { TrafficHistory } from '../monitoring/api/traffic-report.js';
-import { ownCaller } from '../monitoring/audit/caller.js';
-import type { PoolMetrics } from '../monitoring/metrics/pool-metrics.js';
-import type { MetricsSources } from '../monitoring/metrics/sources.js';
+import type { ConsoleSettings } from '../pool/config/console-settings.js';
+import { EventService } from '../admin/monitoring/alerts/event-service.js';
+import { changeReceivers } from '../admin/monitoring/alerts/receivers.js';
+import type { ConsoleReport } from '../admin/monitoring/api/server-report.js';
+import type { TrafficHistory } from '../admin/monitoring/api/traffic-report.js';
+import { ownCaller } from '../admin/monitoring/audit/caller.js';
+import type { PoolMetrics } from '../admin/monitoring/metrics/pool-metrics.js';
+import type { MetricsSources } from '../admin/monitoring/metrics/sources.js';
 import { ConsoleService, type ConsoleServiceOptions } from './console-service.js';
 import type { S3Service } from './s3-service.js';
 
@@ -81,7 +81,7 @@ export class Monitoring {
   #startMetrics(): Promise<PoolMetrics> {
     const { definition, pool, status, mount, s3 } = this.#options;
     const sources = { name: definition.name, pool, status, mount, clock: systemClock, s3Counters: () => s3.counters };
-    return (this.#metrics ??= import('../monitoring/metrics/pool-metrics.js').then((module) => new module.PoolMetrics(sources)));
+    return (this.#metrics ??= import('../admin/monitoring/metrics/pool-metrics.js').then((module) => new module.PoolMetrics(sources)));
   }
 
   async #stopMetrics(): Promise<void> {

@@ -2,8 +2,8 @@
 import { systemClock } from '../base/async/clock.js';
 import { asOperatingError } from '../base/errors.js';
 import type { NodeProcess } from './node-main.js';
-import { NodeMount, type NodeMountOptions } from '../node/node-mount.js';
-import { startWatchdog } from '../process/liveness.js';
+import { NodeMount, type NodeMountOptions } from '../cluster/node/node-mount.js';
+import { startWatchdog } from '../pool/process/liveness.js';
 
 /** Resolves with the exit code when the partition has been unmounted. @throws OperatingError if it cannot be mounted */
 export async function runNodeMount(options: NodeMountOptions, { manager, notifyLauncher }: NodeProcess): Promise<number> {

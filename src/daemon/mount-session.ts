@@ -14,15 +14,15 @@ import { takeOverFuse } from '../frontend/fuse/mount.js';
 import type { MountState } from '../frontend/fuse/session/mount-state.js';
 import { removeWaitingMount } from '../frontend/fuse/stale-mount.js';
 import type { Mount } from '../frontend/api/mount.js';
-import type { NamespaceOptions } from '../filesystem/options.js';
-import { controlFiles } from '../monitoring/status/control-files.js';
-import type { Folders } from '../config/folders.js';
-import type { MountOptions } from '../config/mount-options.js';
-import { LAZY_LIMIT_MS } from '../process/limits.js';
+import type { NamespaceOptions } from '../engine/filesystem/options.js';
+import { controlFiles } from '../admin/monitoring/status/control-files.js';
+import type { Folders } from '../pool/config/folders.js';
+import type { MountOptions } from '../pool/config/mount-options.js';
+import { LAZY_LIMIT_MS } from '../pool/process/limits.js';
 import type { Pool } from '../pool/pool.js';
-import { changeDefinition, type PoolDefinition } from '../config/pool-definition.js';
-import type { StatusReport } from '../monitoring/api/status-report.js';
-import { openMountState, takeGhosts, viewChanged, type RecoveredState, type Takeover } from '../process/takeover.js';
+import { changeDefinition, type PoolDefinition } from '../pool/config/pool-definition.js';
+import type { StatusReport } from '../admin/monitoring/api/status-report.js';
+import { openMountState, takeGhosts, viewChanged, type RecoveredState, type Takeover } from '../pool/process/takeover.js';
 import { describeInode } from '../admin/files/where.js';
 
 /** A daemon that has run this long has survived the requests that the kernel resent to it. */

@@ -1,11 +1,11 @@
 /** The life of a daemon process that is a node of a cluster. `main.ts` loads it for a pool that is a partition. */
 import { systemClock } from '../base/async/clock.js';
 import { asOperatingError, ignoreFailure } from '../base/errors.js';
-import type { LaunchMessage } from '../process/launch.js';
-import { ClusterNode, type NodeOptions } from '../node/cluster-node.js';
-import { startWatchdog } from '../process/liveness.js';
-import type { ServiceManager } from '../process/service-manager.js';
-import { execNextDaemon } from '../process/takeover.js';
+import type { LaunchMessage } from '../pool/process/launch.js';
+import { ClusterNode, type NodeOptions } from '../cluster/node/cluster-node.js';
+import { startWatchdog } from '../pool/process/liveness.js';
+import type { ServiceManager } from '../pool/process/service-manager.js';
+import { execNextDaemon } from '../pool/process/takeover.js';
 
 export interface NodeProcess {
   readonly manager: ServiceManager | undefined;

@@ -2,16 +2,16 @@
 import { openWhenFree } from '../admin/client/pool-status.js';
 import { asOperatingError, OperatingError } from '../base/errors.js';
 import { MiB } from '../base/limits.js';
-import type { Folders } from '../config/folders.js';
-import { followMembership } from '../config/pool-definition.js';
-import { newPoolSettings } from '../config/settings.js';
-import { fileSystemState } from '../monitoring/health/probe.js';
+import type { Folders } from '../pool/config/folders.js';
+import { followMembership } from '../pool/config/pool-definition.js';
+import { newPoolSettings } from '../pool/config/settings.js';
+import { fileSystemState } from '../admin/monitoring/health/probe.js';
 import { openMemoryReplica, removeMemoryReplica } from '../pool/memory-replica.js';
 import { refuseFilesOfRoot } from '../pool/offline/pool-owner.js';
 import { openPool, type PoolOptions } from '../pool/open-pool.js';
 import type { Pool } from '../pool/pool.js';
-import { ownCaches } from '../process/own-memory.js';
-import type { RecoveredState } from '../process/takeover.js';
+import { ownCaches } from '../pool/process/own-memory.js';
+import type { RecoveredState } from '../pool/process/takeover.js';
 import { warnUnlessWritten, type MountSession } from './mount-session.js';
 import type { DaemonOptions } from './options.js';
 

@@ -1,6 +1,6 @@
 /** What a daemon is given, and what it leaves for the next one. */
 import type { OperationTable } from '../admin/api/table.js';
-import type { PartitionFront } from '../node/partition/front.js';
+import type { PartitionFront } from '../cluster/node/partition/front.js';
 import type { PoolEnvironment } from '../pool/environment.js';
 import type { MountSessionOptions } from './mount-session.js';
 import type { S3ServiceOptions } from './s3-service.js';

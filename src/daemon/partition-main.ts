@@ -15,7 +15,7 @@ import type { PoolKeys } from '../base/crypto/pool-keys.js';
 import { asOperatingError, ignoreFailure, type OperatingError } from '../base/errors.js';
 import type { Log } from '../base/log.js';
 import { nativeIo } from '../base/native/native-io.js';
-import { partitionName } from '../config/partition-name.js';
+import { partitionName } from '../pool/config/partition-name.js';
 import { connectEtcd } from '../cluster/etcd/connect.js';
 import type { FullEtcdHandler } from '../cluster/log/etcd-log.js';
 import { LOGS_BYTES_MAX } from '../cluster/log/limits.js';
@@ -25,27 +25,27 @@ import { partitionsSharing } from '../cluster/registry/log-etcds.js';
 import { resign } from '../cluster/registry/node-session.js';
 import { openLeadership } from '../cluster/registry/split-leadership.js';
 import { watchCluster } from '../cluster/registry/watch-cluster.js';
-import { partitionFolders, serviceSocket } from '../config/cluster-settings.js';
-import { ownFolders, poolPaths } from '../config/folders.js';
-import { parseMountOptions } from '../config/mount-options.js';
-import { readDefinition } from '../config/pool-definition.js';
-import { partitionEnvironment } from '../node/partition/environment.js';
-import { PartitionFront } from '../node/partition/front.js';
-import { takeLocalLock } from '../node/partition/local-lock.js';
-import { assignmentSchema, EXIT_REOPEN, HEARTBEAT_MS, type Assignment, type PartitionMessage } from '../node/partition/messages.js';
-import { partitionKeys } from '../node/partition/partition-keys.js';
-import { sharedWithLeader, withSharedSettings } from '../node/partition/shared-settings.js';
-import { concealedLog } from '../process/concealed-log.js';
-import { errorMessage } from '../process/error-message.js';
-import { inheritedKeys } from '../process/key-descriptor.js';
-import { SERVE } from '../process/launch.js';
-import { CLUSTER_GARBAGE_BYTES_MAX } from '../process/limits.js';
-import { stderrLog } from '../process/logger.js';
-import { keepMemory } from '../process/memory-keeper.js';
-import { sendToParent } from '../process/parent-channel.js';
+import { partitionFolders, serviceSocket } from '../pool/config/cluster-settings.js';
+import { ownFolders, poolPaths } from '../pool/config/folders.js';
+import { parseMountOptions } from '../pool/config/mount-options.js';
+import { readDefinition } from '../pool/config/pool-definition.js';
+import { partitionEnvironment } from '../cluster/node/partition/environment.js';
+import { PartitionFront } from '../cluster/node/partition/front.js';
+import { takeLocalLock } from '../cluster/node/partition/local-lock.js';
+import { assignmentSchema, EXIT_REOPEN, HEARTBEAT_MS, type Assignment, type PartitionMessage } from '../cluster/node/partition/messages.js';
+import { partitionKeys } from '../cluster/node/partition/partition-keys.js';
+import { sharedWithLeader, withSharedSettings } from '../cluster/node/partition/shared-settings.js';
+import { concealedLog } from '../pool/process/concealed-log.js';
+import { errorMessage } from '../pool/process/error-message.js';
+import { inheritedKeys } from '../pool/process/key-descriptor.js';
+import { SERVE } from '../pool/process/launch.js';
+import { CLUSTER_GARBAGE_BYTES_MAX } from '../pool/process/limits.js';
+import { stderrLog } from '../pool/process/logger.js';
+import { keepMemory } from '../pool/process/memory-keeper.js';
+import { sendToParent } from '../pool/process/parent-channel.js';
 import { Daemon } from './daemon.js';
 import { defaultWorkers } from './s3-service.js';
-import { templatesOf } from '../node/growth/template.js';
+import { templatesOf } from '../cluster/node/growth/template.js';
 
 const EXIT_FAILED = 1;
 const EXIT_BUG = 70;
@@ -168,14 +168,14 @@ async function lead({ pool, revision }: Assignment, log: Log, clusterKeys: PoolK
 
 /** Loads the remaining code, and waits until the node needs this process. Resolves with undefined if the node ends first. */
 async function awaitAssignment(): Promise<Assignment | undefined> {
-  await import('../disk/s3/s3-client.js');
+  await import('../data/disk/s3/s3-client.js');
   if (!process.connected) return undefined;
   // Partition 0 would load this code while its first requests wait. A process that is needed at once does without it.
   const cancel = systemClock.after(PRELOAD_MS, () => {
     const modules = [
       import('../frontend/console/server.js'),
       import('../admin/http/api-server.js'),
-      import('../monitoring/metrics/pool-metrics.js'),
+      import('../admin/monitoring/metrics/pool-metrics.js'),
     ];
     Promise.all(modules).catch(ignoreFailure);
   });

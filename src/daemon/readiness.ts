@@ -1,7 +1,7 @@
 /** Answers /healthz from the pool's status. Anyone can ask, so the requests share one status, which is at most a second old. */
 import type { Clock } from '../base/async/clock.js';
-import type { StatusReport } from '../monitoring/api/status-report.js';
-import { SharedStatus } from '../monitoring/health/shared-status.js';
+import type { StatusReport } from '../admin/monitoring/api/status-report.js';
+import { SharedStatus } from '../admin/monitoring/health/shared-status.js';
 
 const FRESH_MS = 1000;
 /** A load balancer usually waits five seconds. */

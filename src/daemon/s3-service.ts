@@ -7,19 +7,19 @@ import { systemClock, systemRandom } from '../base/async/clock.js';
 import { repeatEvery } from '../base/async/repeat-every.js';
 import type { OperatingError } from '../base/errors.js';
 import { plural } from '../base/plural.js';
-import { workersWithin } from '../config/memory.js';
-import { readDefinition } from '../config/pool-definition.js';
-import { formatListen, type S3Settings } from '../config/s3-settings.js';
+import { workersWithin } from '../pool/config/memory.js';
+import { readDefinition } from '../pool/config/pool-definition.js';
+import { formatListen, type S3Settings } from '../pool/config/s3-settings.js';
 import type { RequestAudit } from '../frontend/s3/api/audit.js';
 import type { S3Server, S3ServerOptions } from '../frontend/s3/api/server.js';
 import { startWorkerServer, type ListenerKeeper } from '../frontend/s3/workers/worker-server.js';
-import { S3Meters, type S3Counters } from '../monitoring/metrics/s3-meters.js';
-import type { ObjectStore } from '../namespace/api/object-store.js';
-import type { PartitionFront } from '../node/partition/front.js';
+import { S3Meters, type S3Counters } from '../admin/monitoring/metrics/s3-meters.js';
+import type { ObjectStore } from '../engine/namespace/api/object-store.js';
+import type { PartitionFront } from '../cluster/node/partition/front.js';
 import { S3Runner, type S3RunnerOptions, type ServerSettings } from '../admin/servers/s3-runner.js';
-import type { KeptListeners } from '../process/kept-listeners.js';
-import { launchWorker } from '../process/launch-worker.js';
-import { ownMemoryBytes } from '../process/own-memory.js';
+import type { KeptListeners } from '../pool/process/kept-listeners.js';
+import { launchWorker } from '../pool/process/launch-worker.js';
+import { ownMemoryBytes } from '../pool/process/own-memory.js';
 
 const SHARED_SETTINGS_MS = 500;
 /** The daemon's own threads need about half of the processors. It can keep about this many workers busy. */

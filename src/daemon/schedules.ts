@@ -1,16 +1,16 @@
 /** Creates the services that act on a pool by the clock. `Daemon` starts and stops them. */
 import type { Host } from '../admin/api/host.js';
 import type { Task } from '../base/tasks/task.js';
-import { DEFAULT_REGION } from '../config/s3-settings.js';
-import type { AuditLog } from '../monitoring/audit/audit-log.js';
-import type { PartitionFront } from '../node/partition/front.js';
-import { BackupService } from '../backup/backup-service.js';
-import { sentBases } from '../backup/sent-bases.js';
+import { DEFAULT_REGION } from '../pool/config/s3-settings.js';
+import type { AuditLog } from '../admin/monitoring/audit/audit-log.js';
+import type { PartitionFront } from '../cluster/node/partition/front.js';
+import { BackupService } from '../copies/backup/backup-service.js';
+import { sentBases } from '../copies/backup/sent-bases.js';
 import { scrubSchedule } from '../pool/jobs/scrub-schedule.js';
 import { SnapshotScheduler } from '../pool/jobs/snapshot-scheduler.js';
 import { LifecycleService } from '../pool/lifecycle/lifecycle-service.js';
-import { MigrationService, type MigrationOptions } from '../migration/migration-service.js';
-import { TargetService } from '../targets/target-service.js';
+import { MigrationService, type MigrationOptions } from '../copies/migration/migration-service.js';
+import { TargetService } from '../copies/targets/target-service.js';
 
 export type Schedules = Pick<Host, 'lifecycle' | 'scheduler' | 'backups' | 'targets' | 'migrations'> & { readonly scrubs: Task };
 

@@ -5,7 +5,7 @@ import { repeatEvery } from '../base/async/repeat-every.js';
 import type { Log } from '../base/log.js';
 import { nativeIo } from '../base/native/native-io.js';
 import type { NodeCalls } from '../cluster/routing/transfer-workers.js';
-import { connectWithPoolTimeout } from '../disk/s3/connect.js';
+import { connectWithPoolTimeout } from '../data/disk/s3/connect.js';
 import { channelOver } from '../frontend/s3/direct/protocol.js';
 import { createTransferServer } from '../frontend/s3/direct/transfer-server.js';
 import { HEARTBEAT_MS } from '../frontend/s3/workers/limits.js';

@@ -4,8 +4,8 @@ import { systemClock } from '../base/async/clock.js';
 import { onAnyBug } from '../base/bugs.js';
 import { ignoreFailure } from '../base/errors.js';
 import { nativeIo } from '../base/native/native-io.js';
-import { CLUSTER_GARBAGE_BYTES_MAX } from '../process/limits.js';
-import { keepMemory } from '../process/memory-keeper.js';
+import { CLUSTER_GARBAGE_BYTES_MAX } from '../pool/process/limits.js';
+import { keepMemory } from '../pool/process/memory-keeper.js';
 
 const EXIT_BUG = 70;
 const OOM_SCORE = '/proc/self/oom_score_adj';

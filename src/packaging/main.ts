@@ -7,7 +7,7 @@ import { packageRoot } from '../base/package-root.js';
 import { buildProgram } from '../cli/program.js';
 import { exitCodeOf } from '../cli/shared/exit-codes.js';
 import { Output } from '../cli/shared/output.js';
-import { ownFolders } from '../config/folders.js';
+import { ownFolders } from '../pool/config/folders.js';
 import { buildPackage, releaseOf } from './debian-package.js';
 import { identifyNode, supportWarning } from './packaged-node.js';
 

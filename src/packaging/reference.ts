@@ -2,8 +2,8 @@
 import type { Command } from 'commander';
 import { buildProgram } from '../cli/program.js';
 import { Output } from '../cli/shared/output.js';
-import { ownFolders } from '../config/folders.js';
-import { defaultSettings, settingKeys, CACHE_FIELDS } from '../config/settings.js';
+import { ownFolders } from '../pool/config/folders.js';
+import { defaultSettings, settingKeys, CACHE_FIELDS } from '../pool/config/settings.js';
 import { apiPage, clientDeclarations } from './api-reference.js';
 import { childrenOf, descendantsOf, nameOf, parametersOf, textAfterHelp, usageOf } from './man-pages.js';
 

@@ -4,9 +4,9 @@ import { DEBIAN_COMMAND, DEBIAN_FOLDER } from '../base/debian-layout.js';
 import { packageRoot } from '../base/package-root.js';
 import { HELPERS, PACKAGE_MARK } from '../cli/commands/mounting/install-helper.js';
 import { unitNames, unitsOf, type Unit } from '../cli/commands/mounting/service-units.js';
-import { foldersOf } from '../config/folders.js';
-import { HEAP_OPTION, heapOption } from '../config/memory.js';
-import { daemonCommand } from '../process/launch.js';
+import { foldersOf } from '../pool/config/folders.js';
+import { HEAP_OPTION, heapOption } from '../pool/config/memory.js';
+import { daemonCommand } from '../pool/process/launch.js';
 import { FILES } from './program-files.js';
 import type { Tree } from './tree.js';
 
@@ -49,7 +49,7 @@ export function templateUnits(): Unit[] {
 }
 
 /** The heap must suit the machine that runs the daemon. The helper must not take the daemon's IPC channel, which the environment names. */
-const HEAP_AT_START = `$(unset NODE_CHANNEL_FD; "$root/node" "$root/dist/src/process/print-heap-option.js" || echo ${heapOption(0)})`;
+const HEAP_AT_START = `$(unset NODE_CHANNEL_FD; "$root/node" "$root/dist/src/pool/process/print-heap-option.js" || echo ${heapOption(0)})`;
 
 export async function addSystemFiles(tree: Tree): Promise<void> {
   await tree.write(DEBIAN_COMMAND, launcher(['$root/dist/src/cli/main.js']), 0o755);

@@ -8,8 +8,8 @@
  */
 import { OperatingError } from '../base/errors.js';
 import type { Log } from '../base/log.js';
-import type { IndexStore } from '../index/api/index-store.js';
-import { cleanStopKey, encodeSetting } from '../index/schema/pool-rows.js';
+import type { IndexStore } from '../metadata/index/api/index-store.js';
+import { cleanStopKey, encodeSetting } from '../metadata/index/schema/pool-rows.js';
 import type { Services } from './jobs/services.js';
 
 /** How the last session ended. */

@@ -2,8 +2,8 @@
 import { newestAuthentic } from '../base/crypto/key-slots.js';
 import type { PoolKeys } from '../base/crypto/pool-keys.js';
 import { OperatingError } from '../base/errors.js';
-import { isEncrypted, type Superblock } from '../disk/identity/superblock.js';
-import type { PoolDefinition } from '../config/pool-definition.js';
+import { isEncrypted, type Superblock } from '../data/disk/identity/superblock.js';
+import type { PoolDefinition } from './config/pool-definition.js';
 
 /** The error for disks without encryption, if the definition or the operator expects it. */
 export function notEncrypted({ name, encryption }: Pick<PoolDefinition, 'name' | 'encryption'>): OperatingError {

@@ -4,11 +4,11 @@
  */
 import { rm } from 'node:fs/promises';
 import { asOperatingError, ignoreFailure, OperatingError } from '../base/errors.js';
-import type { Folders, PoolIdentity } from '../config/folders.js';
-import { sharedPath } from '../config/shared-files.js';
-import { SqliteWorkingReplica } from '../index/sqlite/sqlite-working.js';
-import { currentBootId } from '../index/sqlite/working-files.js';
-import type { DurableReplica } from '../quorum/api/state-machine.js';
+import type { Folders, PoolIdentity } from './config/folders.js';
+import { sharedPath } from './config/shared-files.js';
+import { SqliteWorkingReplica } from '../metadata/index/sqlite/sqlite-working.js';
+import { currentBootId } from '../metadata/index/sqlite/working-files.js';
+import type { DurableReplica } from '../metadata/quorum/api/state-machine.js';
 import type { PoolOptions } from './open-pool.js';
 
 /** Also frees the replica that a killed daemon has left. The caller holds the locks of the pool's disks. */

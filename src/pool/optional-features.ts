@@ -5,12 +5,12 @@
  */
 import { asOperatingError, OperatingError } from '../base/errors.js';
 import type { Log } from '../base/log.js';
-import type { DiskSet } from '../disk/disk-set.js';
-import type { OptionalFeature } from '../disk/identity/features.js';
-import { addFeatures, readSuperblock, type SuperblockDirectory } from '../disk/identity/superblock-file.js';
-import type { IndexStore } from '../index/api/index-store.js';
-import { encodeSetting, featureKey, featuresOf } from '../index/schema/pool-rows.js';
-import { votersNeeded } from '../quorum/change-membership.js';
+import type { DiskSet } from '../data/disk/disk-set.js';
+import type { OptionalFeature } from '../data/disk/identity/features.js';
+import { addFeatures, readSuperblock, type SuperblockDirectory } from '../data/disk/identity/superblock-file.js';
+import type { IndexStore } from '../metadata/index/api/index-store.js';
+import { encodeSetting, featureKey, featuresOf } from '../metadata/index/schema/pool-rows.js';
+import { votersNeeded } from '../metadata/quorum/change-membership.js';
 
 export class OptionalFeatures {
   readonly #diskSet: DiskSet;

@@ -4,14 +4,14 @@ import type { Uuid } from '../base/data/ids.js';
 import { MEMBERSHIP_TRIES_MAX } from '../base/limits.js';
 import type { Log } from '../base/log.js';
 import { plural } from '../base/plural.js';
-import type { DiskOpener } from '../disk/identity/disk-opener.js';
-import type { DiskSet } from '../disk/disk-set.js';
-import { findPools, type FoundPool } from '../disk/identity/find-pools.js';
-import type { Membership } from '../disk/identity/membership.js';
-import { openWatchedDiskSet } from '../disk/watched-disk-set.js';
-import { Lineage } from '../quorum/lineage/lineage.js';
+import type { DiskOpener } from '../data/disk/identity/disk-opener.js';
+import type { DiskSet } from '../data/disk/disk-set.js';
+import { findPools, type FoundPool } from '../data/disk/identity/find-pools.js';
+import type { Membership } from '../data/disk/identity/membership.js';
+import { openWatchedDiskSet } from '../data/disk/watched-disk-set.js';
+import { Lineage } from '../metadata/quorum/lineage/lineage.js';
 import type { CreationEnvironment } from './environment.js';
-import type { PoolDefinition } from '../config/pool-definition.js';
+import type { PoolDefinition } from './config/pool-definition.js';
 import { checkKeys } from './key-check.js';
 
 export interface PoolDisks {

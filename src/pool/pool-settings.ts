@@ -14,7 +14,7 @@
 import { Mutex } from '../base/async/mutex.js';
 import { asOperatingError } from '../base/errors.js';
 import type { Log } from '../base/log.js';
-import type { IndexStore } from '../index/api/index-store.js';
+import type { IndexStore } from '../metadata/index/api/index-store.js';
 import {
   decodeSetting,
   encodeSetting,
@@ -24,10 +24,10 @@ import {
   settingRange,
   settingsRevisionKey,
   settingsRevisionOf,
-} from '../index/schema/pool-rows.js';
-import { tableRange, TABLES } from '../index/schema/tables.js';
-import type { PoolDefinition } from '../config/pool-definition.js';
-import { effectiveSettings, settingKeys, type StoredSettings, settingsInForce, type CachePlan, type Settings } from '../config/settings.js';
+} from '../metadata/index/schema/pool-rows.js';
+import { tableRange, TABLES } from '../metadata/index/schema/tables.js';
+import type { PoolDefinition } from './config/pool-definition.js';
+import { effectiveSettings, settingKeys, type StoredSettings, settingsInForce, type CachePlan, type Settings } from './config/settings.js';
 
 type Revised = NonNullable<PoolDefinition['synced']>;
 

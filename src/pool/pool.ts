@@ -4,14 +4,14 @@
  */
 import { UNSEALED, type StoredSecrets } from '../base/crypto/stored-secrets.js';
 import { crashOnBug } from '../base/errors.js';
-import { settingKeys, type SettingKey, type Settings, type StoredSettings } from '../config/settings.js';
-import type { DiskSet } from '../disk/disk-set.js';
-import type { PoolKeySlots } from '../disk/pool-key-slots.js';
-import type { TrafficMeter } from '../disk/traffic-meter.js';
-import type { IndexStore } from '../index/api/index-store.js';
-import type { PoolNamespace } from '../filesystem/pool-namespace.js';
-import type { QuorumLog } from '../quorum/api/quorum-log.js';
-import type { Storage } from '../storage/api/storage.js';
+import { settingKeys, type SettingKey, type Settings, type StoredSettings } from './config/settings.js';
+import type { DiskSet } from '../data/disk/disk-set.js';
+import type { PoolKeySlots } from '../data/disk/pool-key-slots.js';
+import type { TrafficMeter } from '../data/disk/traffic-meter.js';
+import type { IndexStore } from '../metadata/index/api/index-store.js';
+import type { PoolNamespace } from '../engine/filesystem/pool-namespace.js';
+import type { QuorumLog } from '../metadata/quorum/api/quorum-log.js';
+import type { Storage } from '../data/storage/api/storage.js';
 import type { CheckJob } from './jobs/check-job.js';
 import type { DeadDisks } from './jobs/dead-disks.js';
 import type { DiskContents } from './jobs/disk-contents.js';

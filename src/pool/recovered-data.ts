@@ -7,12 +7,12 @@ import type { BlobId } from '../base/data/ids.js';
 import type { Location } from '../base/data/location.js';
 import type { Log } from '../base/log.js';
 import { plural } from '../base/plural.js';
-import type { DiskSet } from '../disk/disk-set.js';
-import { visitWrites } from '../index/kv/entry.js';
-import { pointedLocation } from '../index/schema/blob-rows.js';
-import type { LogEntry } from '../quorum/api/state-machine.js';
-import { createStorage } from '../storage/create-storage.js';
-import { decodeLocation } from '../storage/format/location-codec.js';
+import type { DiskSet } from '../data/disk/disk-set.js';
+import { visitWrites } from '../metadata/index/kv/entry.js';
+import { pointedLocation } from '../metadata/index/schema/blob-rows.js';
+import type { LogEntry } from '../metadata/quorum/api/state-machine.js';
+import { createStorage } from '../data/storage/create-storage.js';
+import { decodeLocation } from '../data/storage/format/location-codec.js';
 import type { PoolEnvironment } from './environment.js';
 
 /** A placeholder epoch for a storage instance that writes nothing. */

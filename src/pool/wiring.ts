@@ -1,10 +1,10 @@
 /** Connects the log's callbacks to the layers above it, which open-pool.ts creates after the log. */
 import { must } from '../base/assert.js';
 import type { Location } from '../base/data/location.js';
-import type { DiskSet } from '../disk/disk-set.js';
-import type { PoolNamespace } from '../filesystem/pool-namespace.js';
-import type { QuorumLog, Voter } from '../quorum/api/quorum-log.js';
-import type { Storage, StoredBlob } from '../storage/api/storage.js';
+import type { DiskSet } from '../data/disk/disk-set.js';
+import type { PoolNamespace } from '../engine/filesystem/pool-namespace.js';
+import type { QuorumLog, Voter } from '../metadata/quorum/api/quorum-log.js';
+import type { Storage, StoredBlob } from '../data/storage/api/storage.js';
 import type { Services } from './jobs/services.js';
 import type { Pool } from './pool.js';
 

@@ -1,8 +1,8 @@
 /** The frame around every page: the navigation, the pool's health, and the banner that reports a lost daemon. */
 import type { FunctionComponent } from 'preact';
 import { useEffect, useErrorBoundary, useRef } from 'preact/hooks';
-import type { StatusReport } from '../monitoring/api/status-report.js';
-import type { ClusterStatus } from '../monitoring/api/whole-cluster.js';
+import type { StatusReport } from '../admin/monitoring/api/status-report.js';
+import type { ClusterStatus } from '../admin/monitoring/api/whole-cluster.js';
 import { ApiError, chosenPartition, currentSession, inPartition, leave, type Session, controlWith } from './api/client.js';
 import { Button } from './ui/button.js';
 import { Confirmations } from './ui/dialog.js';

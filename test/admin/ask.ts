@@ -1,7 +1,7 @@
 /** Runs an operation without a daemon, and checks that the answer has the form that the table declares. */
 import { must } from '../../src/base/assert.js';
 import * as v from 'valibot';
-import type { Caller } from '../../src/monitoring/audit/caller.js';
+import type { Caller } from '../../src/admin/monitoring/audit/caller.js';
 import type { Call } from '../../src/admin/api/operation.js';
 import { operations, type ControlRequest, type AnswerOf } from '../../src/admin/operations.js';
 import type { Host } from '../../src/admin/api/host.js';

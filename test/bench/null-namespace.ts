@@ -4,7 +4,7 @@
  */
 import { MiB } from '../../src/base/limits.js';
 import { MemoryNamespace } from '../frontend/memory-namespace.js';
-import type { AttributeChange, Attributes, OpenPlace } from '../../src/namespace/api/namespace.js';
+import type { AttributeChange, Attributes, OpenPlace } from '../../src/engine/namespace/api/namespace.js';
 
 /** Content that programs such as git depend on is smaller than this. */
 const KEPT_BYTES_MAX = 16 * MiB;

@@ -1,6 +1,6 @@
 /** Measures the time from the start of `ostraka server` on three empty directories to its first authenticated answer. */
 import { ListBucketsCommand } from '@aws-sdk/client-s3';
-import { freePort } from '../disk/s3/test-store.js';
+import { freePort } from '../data/disk/s3/test-store.js';
 import { TestServer } from '../e2e/starting/rig.js';
 import { until } from '../support/pool.js';
 

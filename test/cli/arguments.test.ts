@@ -8,8 +8,8 @@ import { exitCodes } from '../../src/cli/shared/exit-codes.js';
 import { Output } from '../../src/cli/shared/output.js';
 import { pathResolver } from '../../src/frontend/fuse/physical-path.js';
 import { resolveArguments } from '../../src/cli/shared/pool-arguments.js';
-import { foldersOf } from '../../src/config/folders.js';
-import { readDefinition, writeDefinition } from '../../src/config/pool-definition.js';
+import { foldersOf } from '../../src/pool/config/folders.js';
+import { readDefinition, writeDefinition } from '../../src/pool/config/pool-definition.js';
 import { exists, TestPool } from '../support/pool.js';
 import { longOnly } from '../support/tier.js';
 

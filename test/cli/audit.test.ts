@@ -4,10 +4,10 @@ import { systemClock } from '../../src/base/async/clock.js';
 import { parsePast } from '../../src/base/values/moment.js';
 import { buildProgram } from '../../src/cli/program.js';
 import { Output } from '../../src/cli/shared/output.js';
-import { AuditLog } from '../../src/monitoring/audit/audit-log.js';
-import { foldersOf, poolPaths } from '../../src/config/folders.js';
-import { AUDIT_BYTES_MIN } from '../../src/config/limits.js';
-import { ended } from '../monitoring/audit/rig.js';
+import { AuditLog } from '../../src/admin/monitoring/audit/audit-log.js';
+import { foldersOf, poolPaths } from '../../src/pool/config/folders.js';
+import { AUDIT_BYTES_MIN } from '../../src/pool/config/limits.js';
+import { ended } from '../admin/monitoring/audit/rig.js';
 import { disks, Place } from './place.js';
 
 const place = await Place.create(t);

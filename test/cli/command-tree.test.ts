@@ -3,7 +3,7 @@ import type { Command } from 'commander';
 import t from 'tap';
 import { buildProgram } from '../../src/cli/program.js';
 import { Output } from '../../src/cli/shared/output.js';
-import { foldersOf } from '../../src/config/folders.js';
+import { foldersOf } from '../../src/pool/config/folders.js';
 import { textAfterHelp } from '../../src/packaging/man-pages.js';
 import { readSources } from '../support/sources.js';
 

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { exitCodes } from '../../src/cli/shared/exit-codes.js';
-import type { StatusReport } from '../../src/monitoring/api/status-report.js';
+import type { StatusReport } from '../../src/admin/monitoring/api/status-report.js';
 import { TestPool, until } from '../support/pool.js';
 import { run, type RunResult } from '../support/run.js';
 import { randomFile } from '../support/tree.js';

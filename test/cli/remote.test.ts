@@ -3,9 +3,9 @@ import t from 'tap';
 import { buildProgram, runCommand } from '../../src/cli/program.js';
 import { Output } from '../../src/cli/shared/output.js';
 import { remotePools } from '../../src/cli/shared/remote.js';
-import { foldersOf } from '../../src/config/folders.js';
-import { changeDefinition } from '../../src/config/pool-definition.js';
-import type { StatusReport } from '../../src/monitoring/api/status-report.js';
+import { foldersOf } from '../../src/pool/config/folders.js';
+import { changeDefinition } from '../../src/pool/config/pool-definition.js';
+import type { StatusReport } from '../../src/admin/monitoring/api/status-report.js';
 import { TestPool } from '../support/pool.js';
 import { disks, Place } from './place.js';
 

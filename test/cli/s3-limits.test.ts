@@ -3,8 +3,8 @@ import t from 'tap';
 import * as v from 'valibot';
 import { s3Fields } from '../../src/cli/commands/monitoring/status.js';
 import { parseLimits, parseProxy } from '../../src/cli/commands/s3/servers.js';
-import { s3SettingsSchema } from '../../src/config/s3-settings.js';
-import { s3Report } from '../../src/monitoring/api/server-report.js';
+import { s3SettingsSchema } from '../../src/pool/config/s3-settings.js';
+import { s3Report } from '../../src/admin/monitoring/api/server-report.js';
 import { noRefusals } from '../../src/frontend/s3/api/load.js';
 
 t.test('arguments', async (t) => {

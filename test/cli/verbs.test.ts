@@ -6,7 +6,7 @@ import { exitCodeOf, exitCodes } from '../../src/cli/shared/exit-codes.js';
 import { OperatingError } from '../../src/base/errors.js';
 import { formatBytes } from '../../src/base/values/size.js';
 import { ControlServer } from '../../src/admin/socket/control-server.js';
-import { foldersOf } from '../../src/config/folders.js';
+import { foldersOf } from '../../src/pool/config/folders.js';
 import { mainProgram, type Teardown } from '../support/pool.js';
 import { run } from '../support/run.js';
 import { Place, disks } from './place.js';

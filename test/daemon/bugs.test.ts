@@ -6,9 +6,9 @@ import { onBug, reportedBug } from '../../src/base/bugs.js';
 import { DecodeError } from '../../src/base/data/bytes.js';
 import { allSettled, asOperatingError, ignoreFailure, orElse } from '../../src/base/errors.js';
 import { nativeIo } from '../../src/base/native/native-io.js';
-import { openDatabase } from '../../src/index/sqlite/open-database.js';
-import { ReplicaThread } from '../../src/index/sqlite/replica-thread.js';
-import { asIndexError } from '../../src/index/sqlite/sqlite-error.js';
+import { openDatabase } from '../../src/metadata/index/sqlite/open-database.js';
+import { ReplicaThread } from '../../src/metadata/index/sqlite/replica-thread.js';
+import { asIndexError } from '../../src/metadata/index/sqlite/sqlite-error.js';
 import { caller, PoolRig } from '../pool/pool-rig.js';
 
 /** Records the errors that would have ended the process. */

@@ -2,9 +2,9 @@
 import { writeSync } from 'node:fs';
 import { join } from 'node:path';
 import { nativeEnvironment } from '../../src/pool/environment.js';
-import { readDefinition } from '../../src/config/pool-definition.js';
+import { readDefinition } from '../../src/pool/config/pool-definition.js';
 import { openPool } from '../../src/pool/open-pool.js';
-import { pattern } from '../namespace/fixture.js';
+import { pattern } from '../engine/namespace/fixture.js';
 import { writeFile } from '../pool/pool-rig.js';
 
 const root = process.argv[2] ?? '';

@@ -3,9 +3,9 @@ import t, { type Test } from 'tap';
 import { systemClock, systemRandom } from '../../src/base/async/clock.js';
 import { OperatingError } from '../../src/base/errors.js';
 import { createSchedules } from '../../src/daemon/schedules.js';
-import { reportPool } from '../../src/monitoring/status/pool-report.js';
+import { reportPool } from '../../src/admin/monitoring/status/pool-report.js';
 import { caller, PoolRig, writeFile } from '../pool/pool-rig.js';
-import { writeFile as writeAt } from '../namespace/fixture.js';
+import { writeFile as writeAt } from '../engine/namespace/fixture.js';
 import { until } from '../support/pool.js';
 
 const failing = () => Promise.reject(new OperatingError('EIO', 'it is broken'));

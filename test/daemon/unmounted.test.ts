@@ -10,8 +10,8 @@ import { must } from '../../src/base/assert.js';
 import { withPool } from '../../src/cli/shared/with-pool.js';
 import { Output } from '../../src/cli/shared/output.js';
 import { ControlClient } from '../../src/admin/socket/control-client.js';
-import { foldersOf, poolPaths, type Folders } from '../../src/config/folders.js';
-import { openNativeDirectory } from '../../src/disk/device/native-disk.js';
+import { foldersOf, poolPaths, type Folders } from '../../src/pool/config/folders.js';
+import { openNativeDirectory } from '../../src/data/disk/device/native-disk.js';
 import { exists, mainProgram, TestPool, until, type Teardown } from '../support/pool.js';
 import { longOnly } from '../support/tier.js';
 
@@ -75,7 +75,7 @@ t.test('it ends when its command fails, and when it is killed', { skip: longOnly
   const program = `
     import { withPool } from ${JSON.stringify(new URL('../../src/cli/shared/with-pool.js', import.meta.url).href)};
     import { Output } from ${JSON.stringify(new URL('../../src/cli/shared/output.js', import.meta.url).href)};
-    import { ownFolders } from ${JSON.stringify(new URL('../../src/config/folders.js', import.meta.url).href)};
+    import { ownFolders } from ${JSON.stringify(new URL('../../src/pool/config/folders.js', import.meta.url).href)};
     await withPool({ folders: ownFolders(), output: new Output() }, ${JSON.stringify(pool.name)}, 'scrub', () => new Promise(() => setInterval(() => 0, 1000)));`;
   const command = spawn(process.execPath, ['--input-type=module', '-e', program], { env: pool.env, stdio: 'ignore' });
   t.teardown(() => command.kill('SIGKILL'));

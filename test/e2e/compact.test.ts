@@ -5,8 +5,8 @@ import { open, readFile, rm, statfs, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { must } from '../../src/base/assert.js';
 import { KiB, MiB } from '../../src/base/limits.js';
-import type { SpaceReport } from '../../src/monitoring/api/space-report.js';
-import type { StatusReport } from '../../src/monitoring/api/status-report.js';
+import type { SpaceReport } from '../../src/admin/monitoring/api/space-report.js';
+import type { StatusReport } from '../../src/admin/monitoring/api/status-report.js';
 import { TestPool, until } from '../support/pool.js';
 
 async function statusOf(pool: TestPool): Promise<StatusReport & { space: SpaceReport }> {

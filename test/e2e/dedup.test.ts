@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { MiB } from '../../src/base/limits.js';
 import { packageRoot } from '../../src/base/package-root.js';
-import type { StatusReport } from '../../src/monitoring/api/status-report.js';
+import type { StatusReport } from '../../src/admin/monitoring/api/status-report.js';
 import { TestPool, until } from '../support/pool.js';
 import { run } from '../support/run.js';
 import { byTier, longOnly } from '../support/tier.js';

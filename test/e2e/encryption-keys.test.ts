@@ -5,7 +5,7 @@ import { chmod, mkdir, readdir, readFile, readlink, rename, rm, writeFile } from
 import { join } from 'node:path';
 import { must } from '../../src/base/assert.js';
 import { exitCodes } from '../../src/cli/shared/exit-codes.js';
-import { decodeSlot, encodeSlot, SUPERBLOCK_FILE } from '../../src/disk/identity/superblock.js';
+import { decodeSlot, encodeSlot, SUPERBLOCK_FILE } from '../../src/data/disk/identity/superblock.js';
 import { cannotResend } from '../support/place.js';
 import { exists, mainProgram, TestPool, until } from '../support/pool.js';
 import { run, type RunResult } from '../support/run.js';

@@ -2,7 +2,7 @@
 import { mkdir, readFile, rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
-import type { FrontEndReport } from '../../src/monitoring/api/front-end-report.js';
+import type { FrontEndReport } from '../../src/admin/monitoring/api/front-end-report.js';
 import { exists, TestPool } from '../support/pool.js';
 import { run } from '../support/run.js';
 import { longOnly } from '../support/tier.js';

@@ -13,7 +13,7 @@ import { DeleteObjectCommand, PutObjectCommand } from '@aws-sdk/client-s3';
 import t, { type Test } from 'tap';
 import { exitCodes } from '../../src/cli/shared/exit-codes.js';
 import { inspectDisk } from '../../src/pool/members/inspect.js';
-import { BUCKET, TestStore } from '../disk/s3/test-store.js';
+import { BUCKET, TestStore } from '../data/disk/s3/test-store.js';
 import { contentOf, expectAttributes, expectClean, filled, fillStore, STORE_ADDRESS, unpackPool } from '../support/golden.js';
 import { lacking } from '../support/place.js';
 import { mainProgram, TestPool, until } from '../support/pool.js';

@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import * as aws from '@aws-sdk/client-s3';
 import t, { type Test } from 'tap';
 import { inspectDisk } from '../../src/pool/members/inspect.js';
-import { TestStore } from '../disk/s3/test-store.js';
+import { TestStore } from '../data/disk/s3/test-store.js';
 import { contentOf, editDefinition, expectAttributes, expectClean, filled, fillStore, unpackPool } from '../support/golden.js';
 import type { TestPool } from '../support/pool.js';
 import { run } from '../support/run.js';

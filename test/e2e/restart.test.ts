@@ -4,9 +4,9 @@
  * `long/operations/systemd.test.ts` uses a real one.
  */
 import t, { type Test } from 'tap';
-import { foldersOf } from '../../src/config/folders.js';
-import { readDefinition } from '../../src/config/pool-definition.js';
-import { sharedPath } from '../../src/config/shared-files.js';
+import { foldersOf } from '../../src/pool/config/folders.js';
+import { readDefinition } from '../../src/pool/config/pool-definition.js';
+import { sharedPath } from '../../src/pool/config/shared-files.js';
 import { spawn, type ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { chmod, mkdir, open, readFile, rm, stat, writeFile } from 'node:fs/promises';
@@ -15,7 +15,7 @@ import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import { must } from '../../src/base/assert.js';
 import { packageRoot } from '../../src/base/package-root.js';
-import { pattern } from '../namespace/fixture.js';
+import { pattern } from '../engine/namespace/fixture.js';
 import { buildAgent, cannotRun, ext4 } from '../posix/targets.js';
 import { cannotResend } from '../support/place.js';
 import { mainProgram, sleep, TestPool, until } from '../support/pool.js';

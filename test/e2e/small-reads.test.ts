@@ -2,7 +2,7 @@
 import t from 'tap';
 import { randomBytes } from 'node:crypto';
 import { appendFile, readFile, stat, truncate, writeFile } from 'node:fs/promises';
-import type { FrontEndReport } from '../../src/monitoring/api/front-end-report.js';
+import type { FrontEndReport } from '../../src/admin/monitoring/api/front-end-report.js';
 import { TestPool } from '../support/pool.js';
 import { longOnly } from '../support/tier.js';
 

@@ -4,7 +4,7 @@
  */
 import { systemClock, type Clock, type Time } from '../../src/base/async/clock.js';
 import { OperatingError } from '../../src/base/errors.js';
-import { ACCESS_ACL, decodeAcl, isPlain, modeWithAcl } from '../../src/namespace/api/acl.js';
+import { ACCESS_ACL, decodeAcl, isPlain, modeWithAcl } from '../../src/engine/namespace/api/acl.js';
 import type {
   AllocateMode,
   AttributeChange,
@@ -17,7 +17,7 @@ import type {
   Namespace,
   OpenPlace,
   RenameFlags,
-} from '../../src/namespace/api/namespace.js';
+} from '../../src/engine/namespace/api/namespace.js';
 
 const S_IFMT = 0o170000;
 const S_IFDIR = 0o040000;

@@ -1,6 +1,6 @@
 /** What each call of the mount needs. The type makes a new call of `Namespace` an error until it has a case. */
-import type { AllocateMode, Namespace } from '../../src/namespace/api/namespace.js';
-import { O_RDONLY, O_RDWR, O_TRUNC, readAll, root } from '../namespace/fixture.js';
+import type { AllocateMode, Namespace } from '../../src/engine/namespace/api/namespace.js';
+import { O_RDONLY, O_RDWR, O_TRUNC, readAll, root } from '../engine/namespace/fixture.js';
 import { CONTENT, OLD_VERSION, simply, type Case, type Cases, type Need, type Place } from './rig.js';
 
 const NEW_INODE: readonly Need[] = ['inodes', 'space'];

@@ -5,8 +5,8 @@ import { refuse } from '../../src/base/errors.js';
 import type { Call } from '../../src/frontend/console/api/route.js';
 import type { UploadReport } from '../../src/frontend/console/files/messages.js';
 import { FileRoutes } from '../../src/frontend/console/files/routes.js';
-import { versionIdText } from '../../src/namespace/api/version-ids.js';
-import type { Snapshot } from '../../src/namespace/api/snapshots.js';
+import { versionIdText } from '../../src/engine/namespace/api/version-ids.js';
+import type { Snapshot } from '../../src/engine/namespace/api/snapshots.js';
 import { CONTENT, NEW_FILE, OLD_VERSION, simply, type Case, type Cases, type Need, type Place } from './rig.js';
 
 export const fileRoutes = (namespace: Place['namespace']): FileRoutes =>

@@ -1,9 +1,9 @@
 /** Provides what the cases of `full.test.ts` work on: a bucket of their own in a pool whose root has a quota. */
 import { must } from '../../src/base/assert.js';
-import type { Ino } from '../../src/namespace/api/namespace.js';
-import type { Bucket } from '../../src/namespace/api/object-store.js';
-import { O_RDWR, pattern, root, type Pool } from '../namespace/fixture.js';
-import { md5, owner } from '../objects/fixture.js';
+import type { Ino } from '../../src/engine/namespace/api/namespace.js';
+import type { Bucket } from '../../src/engine/namespace/api/object-store.js';
+import { O_RDWR, pattern, root, type Pool } from '../engine/namespace/fixture.js';
+import { md5, owner } from '../engine/objects/fixture.js';
 import type { ServedRig } from '../frontend/s3/operations/fixture.js';
 
 /**

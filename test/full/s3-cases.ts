@@ -5,7 +5,7 @@ import { createPresignedPost } from '@aws-sdk/s3-presigned-post';
 import { must } from '../../src/base/assert.js';
 import { refuse } from '../../src/base/errors.js';
 import { ROUTES } from '../../src/frontend/s3/operations/routes.js';
-import { md5 } from '../objects/fixture.js';
+import { md5 } from '../engine/objects/fixture.js';
 import { CONTENT, NEW_FILE, OLD_VERSION, simply, type Case, type Cases, type Need, type Place } from './rig.js';
 
 interface Name {

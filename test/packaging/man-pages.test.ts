@@ -5,7 +5,7 @@ import { Command } from 'commander';
 import { must } from '../../src/base/assert.js';
 import { buildProgram } from '../../src/cli/program.js';
 import { Output } from '../../src/cli/shared/output.js';
-import { ownFolders } from '../../src/config/folders.js';
+import { ownFolders } from '../../src/pool/config/folders.js';
 import { manPages, type ManPage } from '../../src/packaging/man-pages.js';
 import { Place } from '../cli/place.js';
 import { run } from '../support/run.js';

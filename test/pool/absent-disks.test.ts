@@ -3,7 +3,7 @@ import t from 'tap';
 import { rename } from 'node:fs/promises';
 import { fileURLToPath } from 'node:url';
 import { must } from '../../src/base/assert.js';
-import { readDefinition } from '../../src/config/pool-definition.js';
+import { readDefinition } from '../../src/pool/config/pool-definition.js';
 import { Recovery } from '../../src/pool/offline/recover-pool.js';
 import { run } from '../support/run.js';
 import { PoolRig } from './pool-rig.js';

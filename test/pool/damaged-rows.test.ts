@@ -4,7 +4,7 @@
  */
 import t, { type Test } from 'tap';
 import { rename } from 'node:fs/promises';
-import { keyOf } from '../../src/index/kv/keys.js';
+import { keyOf } from '../../src/metadata/index/kv/keys.js';
 import {
   countersKey,
   endangeredKey,
@@ -17,15 +17,15 @@ import {
   tableRange,
   TABLES,
   writeBackKey,
-} from '../../src/index/schema/tables.js';
-import { cleanStopKey, diskOutKey, keepUnknownKey, settingKey } from '../../src/index/schema/pool-rows.js';
-import { decodeCounters, encodeNumber } from '../../src/index/schema/work-rows.js';
+} from '../../src/metadata/index/schema/tables.js';
+import { cleanStopKey, diskOutKey, keepUnknownKey, settingKey } from '../../src/metadata/index/schema/pool-rows.js';
+import { decodeCounters, encodeNumber } from '../../src/metadata/index/schema/work-rows.js';
 import { must } from '../../src/base/assert.js';
-import { keepsUnknown } from '../../src/durability/space/orphans.js';
+import { keepsUnknown } from '../../src/engine/durability/space/orphans.js';
 import type { CheckResult } from '../../src/pool/jobs/check-job.js';
 import type { Pool } from '../../src/pool/pool.js';
-import { reportPool } from '../../src/monitoring/status/pool-report.js';
-import { isActive } from '../../src/durability/jobs/progress.js';
+import { reportPool } from '../../src/admin/monitoring/status/pool-report.js';
+import { isActive } from '../../src/engine/durability/jobs/progress.js';
 import { systemClock } from '../../src/base/async/clock.js';
 import { byTier } from '../support/tier.js';
 import { PoolRig, readFile, writeFile } from './pool-rig.js';

@@ -9,7 +9,7 @@ import t, { type Test } from 'tap';
 import { OperatingError } from '../../src/base/errors.js';
 import { MiB } from '../../src/base/limits.js';
 import type { Pool } from '../../src/pool/pool.js';
-import { reportPool } from '../../src/monitoring/status/pool-report.js';
+import { reportPool } from '../../src/admin/monitoring/status/pool-report.js';
 import { until } from '../support/pool.js';
 import { caller, O_RDWR, PoolRig, readFile, writeFile } from './pool-rig.js';
 

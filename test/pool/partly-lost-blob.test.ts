@@ -4,7 +4,7 @@ import { open, readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { must } from '../../src/base/assert.js';
 import type { Pool } from '../../src/pool/pool.js';
-import { pattern } from '../namespace/fixture.js';
+import { pattern } from '../engine/namespace/fixture.js';
 import { until } from '../support/pool.js';
 import { caller, PoolRig, writeFile } from './pool-rig.js';
 

@@ -1,9 +1,9 @@
 /** Runs an ageing history on the namespace of a simulated pool. */
 import { basename, dirname } from 'node:path';
 import { must } from '../../src/base/assert.js';
-import type { PoolNamespace } from '../../src/filesystem/pool-namespace.js';
-import type { Ino } from '../../src/namespace/api/namespace.js';
-import { contentOf, O_WRONLY, root, ROOT, writeFile } from '../namespace/fixture.js';
+import type { PoolNamespace } from '../../src/engine/filesystem/pool-namespace.js';
+import type { Ino } from '../../src/engine/namespace/api/namespace.js';
+import { contentOf, O_WRONLY, root, ROOT, writeFile } from '../engine/namespace/fixture.js';
 import type { Drive } from '../support/ageing/drive.js';
 import { owner, putObject } from './clients/object-writes.js';
 

@@ -10,12 +10,12 @@
  * 6. Heal counts the blobs, and check must find nothing.
  */
 import { must } from '../../src/base/assert.js';
-import type { Member } from '../../src/disk/identity/membership.js';
+import type { Member } from '../../src/data/disk/identity/membership.js';
 import type { CheckResult } from '../../src/pool/jobs/check-job.js';
 import type { Pool } from '../../src/pool/pool.js';
 import { nextVoterStep } from '../../src/pool/members/voter-placement.js';
-import type { JobOptions } from '../../src/durability/jobs/job.js';
-import type { Job } from '../../src/durability/jobs/progress.js';
+import type { JobOptions } from '../../src/engine/durability/jobs/job.js';
+import type { Job } from '../../src/engine/durability/jobs/progress.js';
 import { unconvertedExtent } from './clients/class-requests.js';
 import { distinctBytes } from './dedup-requests.js';
 import type { Faults } from './world/faults.js';

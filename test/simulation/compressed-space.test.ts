@@ -1,7 +1,7 @@
 /** The reclaimable space of a blob whose parts compress differently is what a repack really frees (I15, I18). */
 import t from 'tap';
 import { KiB, MiB } from '../../src/base/limits.js';
-import { O_RDWR, root, ROOT, writeFile } from '../namespace/fixture.js';
+import { O_RDWR, root, ROOT, writeFile } from '../engine/namespace/fixture.js';
 import { readFile } from '../pool/pool-rig.js';
 import { World } from './world/world.js';
 

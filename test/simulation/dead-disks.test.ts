@@ -2,8 +2,8 @@
 import t from 'tap';
 import { must } from '../../src/base/assert.js';
 import { DAY_SECONDS, KiB, MiB } from '../../src/base/limits.js';
-import { backupCopies } from '../../src/durability/recover/index-backup-order.js';
-import { PoolSurvival } from '../../src/monitoring/status/pool-survival.js';
+import { backupCopies } from '../../src/engine/durability/recover/index-backup-order.js';
+import { PoolSurvival } from '../../src/admin/monitoring/status/pool-survival.js';
 import type { Rebuild } from '../../src/pool/jobs/dead-disks.js';
 import type { Pool } from '../../src/pool/pool.js';
 import type { ControlRequest } from '../../src/admin/operations.js';

@@ -2,10 +2,10 @@
 import { must } from '../../src/base/assert.js';
 import type { Random } from '../../src/base/async/clock.js';
 import type { BlobId } from '../../src/base/data/ids.js';
-import { decodeExtent } from '../../src/index/schema/extent-row.js';
-import { decodeInode } from '../../src/index/schema/inode-row.js';
-import { parseNumberKey, TABLES } from '../../src/index/schema/tables.js';
-import { isDirectory } from '../../src/namespace/api/modes.js';
+import { decodeExtent } from '../../src/metadata/index/schema/extent-row.js';
+import { decodeInode } from '../../src/metadata/index/schema/inode-row.js';
+import { parseNumberKey, TABLES } from '../../src/metadata/index/schema/tables.js';
+import { isDirectory } from '../../src/engine/namespace/api/modes.js';
 import type { Pool } from '../../src/pool/pool.js';
 import type { Rows } from './world/replicas.js';
 import { inTable } from './clients/class-requests.js';

@@ -10,16 +10,16 @@ import { FRAME_BYTES, RECORD_PREFIX_BYTES, SHARD_ALIGN_BYTES } from '../../src/b
 import { OperatingError } from '../../src/base/errors.js';
 import type { Location } from '../../src/base/data/location.js';
 import { nativeIo } from '../../src/base/native/native-io.js';
-import { parseBackupName, BACKUP_DIRECTORY } from '../../src/durability/recover/index-backups.js';
-import { ExportReader } from '../../src/index/export.js';
-import { decodeLocationRow } from '../../src/index/schema/blob-rows.js';
-import { usageOf } from '../../src/namespace/transactions/quotas.js';
-import { decodeHeader, encodePrefix, geometryOf, looksLikeRecord, recordSeed } from '../../src/storage/format/record.js';
-import { decodeLocation } from '../../src/storage/format/location-codec.js';
-import { parseSegmentName, segmentPath, SEGMENT_DIRECTORY, SEGMENT_HEADER_BYTES } from '../../src/storage/format/segment-format.js';
-import { RECORD_HEADER_BYTES } from '../../src/storage/limits.js';
+import { parseBackupName, BACKUP_DIRECTORY } from '../../src/engine/durability/recover/index-backups.js';
+import { ExportReader } from '../../src/metadata/index/export.js';
+import { decodeLocationRow } from '../../src/metadata/index/schema/blob-rows.js';
+import { usageOf } from '../../src/engine/namespace/transactions/quotas.js';
+import { decodeHeader, encodePrefix, geometryOf, looksLikeRecord, recordSeed } from '../../src/data/storage/format/record.js';
+import { decodeLocation } from '../../src/data/storage/format/location-codec.js';
+import { parseSegmentName, segmentPath, SEGMENT_DIRECTORY, SEGMENT_HEADER_BYTES } from '../../src/data/storage/format/segment-format.js';
+import { RECORD_HEADER_BYTES } from '../../src/data/storage/limits.js';
 import type { Rows } from './world/replicas.js';
-import { checkRows } from '../namespace/check.js';
+import { checkRows } from '../engine/namespace/check.js';
 import { difference } from './world/trace.js';
 import { Violation } from './violation.js';
 import type { World } from './world/world.js';
@@ -193,7 +193,7 @@ export function heldAtRest(world: World): string | undefined {
   return undefined;
 }
 
-/** The accounting between rows; see test/namespace/check.ts. */
+/** The accounting between rows; see test/engine/namespace/check.ts. */
 export async function checkAccounting(world: World): Promise<void> {
   const pool = world.process?.pool;
   assert.ok(pool !== undefined);

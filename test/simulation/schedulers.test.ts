@@ -7,9 +7,9 @@ import { must } from '../../src/base/assert.js';
 import { seededRandom } from '../../src/base/async/clock.js';
 import { DAY_MS } from '../../src/base/limits.js';
 import { createSchedules } from '../../src/daemon/schedules.js';
-import { toMs } from '../../src/namespace/api/locks.js';
-import { codeOf, writeFile } from '../namespace/fixture.js';
-import { owner } from '../objects/fixture.js';
+import { toMs } from '../../src/engine/namespace/api/locks.js';
+import { codeOf, writeFile } from '../engine/namespace/fixture.js';
+import { owner } from '../engine/objects/fixture.js';
 import { World } from './world/world.js';
 
 const [DAYS, ROUND_MS] = [20, 65_000];

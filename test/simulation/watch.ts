@@ -4,14 +4,14 @@
  */
 import { segmentEpoch } from '../../src/base/data/ids.js';
 import { MiB } from '../../src/base/limits.js';
-import type { DiskOpener } from '../../src/disk/identity/disk-opener.js';
+import type { DiskOpener } from '../../src/data/disk/identity/disk-opener.js';
 import type { SimulatedMedium } from '../support/simulated/medium.js';
-import { visitWrites } from '../../src/index/kv/entry.js';
-import { decodeLocationRow } from '../../src/index/schema/blob-rows.js';
-import { TABLES } from '../../src/index/schema/tables.js';
-import type { LogEntry } from '../../src/quorum/api/state-machine.js';
-import { decodeLocation, missingShards } from '../../src/storage/format/location-codec.js';
-import { parseSegmentName, SEGMENT_DIRECTORY } from '../../src/storage/format/segment-format.js';
+import { visitWrites } from '../../src/metadata/index/kv/entry.js';
+import { decodeLocationRow } from '../../src/metadata/index/schema/blob-rows.js';
+import { TABLES } from '../../src/metadata/index/schema/tables.js';
+import type { LogEntry } from '../../src/metadata/quorum/api/state-machine.js';
+import { decodeLocation, missingShards } from '../../src/data/storage/format/location-codec.js';
+import { parseSegmentName, SEGMENT_DIRECTORY } from '../../src/data/storage/format/segment-format.js';
 import { over, onFiles } from './world/override.js';
 import type { Rows } from './world/replicas.js';
 import { Violation, type Rule } from './violation.js';

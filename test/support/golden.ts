@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { GetObjectCommand, PutObjectCommand, type GetObjectCommandInput, type S3Client } from '@aws-sdk/client-s3';
 import type { Test } from 'tap';
 import { packageRoot } from '../../src/base/package-root.js';
-import { BUCKET, type TestStore } from '../disk/s3/test-store.js';
+import { BUCKET, type TestStore } from '../data/disk/s3/test-store.js';
 import { TestPool } from './pool.js';
 import { run } from './run.js';
 

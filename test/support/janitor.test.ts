@@ -1,7 +1,7 @@
 /** Tests that a test's resources are cleaned up even if the test is killed. */
 import t from 'tap';
-import { readDefinition } from '../../src/config/pool-definition.js';
-import { sharedPath } from '../../src/config/shared-files.js';
+import { readDefinition } from '../../src/pool/config/pool-definition.js';
+import { sharedPath } from '../../src/pool/config/shared-files.js';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readFile } from 'node:fs/promises';

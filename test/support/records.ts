@@ -3,14 +3,14 @@ import { RECORD_PREFIX_BYTES } from '../../src/base/limits.js';
 import type { Location } from '../../src/base/data/location.js';
 import { nativeIo } from '../../src/base/native/native-io.js';
 import type { SimulatedFile } from './simulated/file.js';
-import { SCAN_FIELDS } from '../../src/disk/device/stripe.js';
-import type { IndexStore } from '../../src/index/api/index-store.js';
-import { decodeLocationRow, encodeLocationRow } from '../../src/index/schema/blob-rows.js';
-import { tableRange, TABLES } from '../../src/index/schema/tables.js';
-import type { Locations } from '../../src/namespace/transactions/locations.js';
-import { decodeLocation, encodeLocation } from '../../src/storage/format/location-codec.js';
-import { headerCrc } from '../../src/storage/format/record.js';
-import { RECORD_HEADER_BYTES } from '../../src/storage/limits.js';
+import { SCAN_FIELDS } from '../../src/data/disk/device/stripe.js';
+import type { IndexStore } from '../../src/metadata/index/api/index-store.js';
+import { decodeLocationRow, encodeLocationRow } from '../../src/metadata/index/schema/blob-rows.js';
+import { tableRange, TABLES } from '../../src/metadata/index/schema/tables.js';
+import type { Locations } from '../../src/engine/namespace/transactions/locations.js';
+import { decodeLocation, encodeLocation } from '../../src/data/storage/format/location-codec.js';
+import { headerCrc } from '../../src/data/storage/format/record.js';
+import { RECORD_HEADER_BYTES } from '../../src/data/storage/limits.js';
 
 /** This exceeds the number of blobs in any test that uses this module. */
 const BLOBS_MAX = 1000;

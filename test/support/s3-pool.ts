@@ -1,6 +1,6 @@
 /** A `TestPool` whose daemon serves S3 on a free port of the loopback address, with an admin's key and a client of the AWS SDK. */
 import { S3Client, type S3ClientConfig } from '@aws-sdk/client-s3';
-import type { StatusReport } from '../../src/monitoring/api/status-report.js';
+import type { StatusReport } from '../../src/admin/monitoring/api/status-report.js';
 import { TestPool, type PoolOptions, type Teardown } from './pool.js';
 import type { NewKeyReport } from '../../src/admin/accounts/reports.js';
 

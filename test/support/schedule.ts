@@ -36,8 +36,8 @@ export const SHARES = 60;
 export const FREQUENT_PERIOD = 6;
 /** These long files guard against loss of data. */
 const FREQUENT_LONG = /^long\/(operations\/upgrade|cluster\/short|faults\/(kill|replace-and-lose|power-cut))$/;
-/** Files are also essential if src/README.md names them or if they read golden files. `storage/simulated` runs the suite of I1. */
-const ESSENTIAL = new Set(['docs', 'layers', 'tidy', 'storage/simulated', 'support/schedule']);
+/** Files are also essential if src/README.md names them or if they read golden files. `data/storage/simulated` runs the suite of I1. */
+const ESSENTIAL = new Set(['docs', 'layers', 'tidy', 'data/storage/simulated', 'support/schedule']);
 
 /** A long run needs a group of native/setup.sh if its path or its text matches. A share fails if a program is missing all the same. */
 const NEEDS = {

@@ -1,4 +1,4 @@
-// See codec-check.h. The expected results follow the definitions in src/storage/README.md and share no code with codec.cc.
+// See codec-check.h. The expected results follow the definitions in src/data/storage/README.md and share no code with codec.cc.
 #include "codec/codec-check.h"
 
 #include <isa-l/crc.h>

@@ -23,7 +23,7 @@ constexpr size_t kXxh128Bytes = 16;
 // Computes XXH3-128 over the concatenated pieces, in canonical (big-endian) byte order.
 void xxh128(const Piece* pieces, size_t count, uint8_t* out);
 
-// Returns the seed of a frame's CRC. The seeds of adjacent frames differ in about half their bits. Must match src/disk/device/stripe.ts.
+// Returns the seed of a frame's CRC. The seeds of adjacent frames differ in about half their bits. Must match src/data/disk/device/stripe.ts.
 uint32_t frameSeed(uint32_t seed, uint32_t frame);
 
 // A shard of which only the first `present` bytes are in memory; the rest, up to its length, are zeros.

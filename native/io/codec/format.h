@@ -1,4 +1,4 @@
-// The constants of a shard record. They must match src/base/limits.ts and src/disk/device/stripe.ts. src/storage/README.md has the layout.
+// The constants of a shard record. They must match src/base/limits.ts and src/data/disk/device/stripe.ts. src/data/storage/README.md has the layout.
 #ifndef OSTRAKA_IO_FORMAT_H
 #define OSTRAKA_IO_FORMAT_H
 
@@ -16,7 +16,7 @@ constexpr size_t kShardAlignBytes = 4096;   // SHARD_ALIGN_BYTES
 constexpr size_t kShardBytesMax = kFramesMax * kFrameBytes;
 constexpr int kShardsMax = 32;              // BLOB_SHARDS_MAX
 
-// The prefix fields that a scan reads. All other code here treats the prefix as opaque; src/storage/README.md gives its layout.
+// The prefix fields that a scan reads. All other code here treats the prefix as opaque; src/data/storage/README.md gives its layout.
 constexpr char kRecordMagic[] = "OSTKSHRD";
 constexpr size_t kRecordMagicBytes = 8;
 // Magic and version of the mark that replaces a freed record. The mark has its identity, offset and checksum where a record has them.

@@ -1,4 +1,4 @@
-// Compresses, encrypts and decodes the chunks of a blob with the system's libzstd and libcrypto. src/storage/codec/README.md has the format.
+// Compresses, encrypts and decodes the chunks of a blob with the system's libzstd and libcrypto. src/data/storage/codec/README.md has the format.
 // Any thread may call these functions: each thread has its own library contexts.
 //
 // A table has two bytes for each chunk, little endian: the chunk's compressed size, or 0 if it is not compressed.

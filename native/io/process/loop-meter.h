@@ -14,7 +14,7 @@ namespace ostraka {
 // Must be used on the loop's own thread. It does not keep the loop alive.
 class LoopMeter {
  public:
-  // src/process/loop-delay.ts reads this struct's memory directly. The buckets are those of src/base/async/histogram.ts.
+  // src/pool/process/loop-delay.ts reads this struct's memory directly. The buckets are those of src/base/async/histogram.ts.
   struct Figures {
     double stalls = 0;
     // Stalls explained by the thread's own CPU time. In the other stalls it was waiting for a CPU, a page or a lock.

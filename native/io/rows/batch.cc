@@ -14,7 +14,7 @@ namespace {
 
 constexpr size_t kEntryHeaderBytes = 12;
 constexpr char kVersion = 1;
-// INDEX_KEY_BYTES_MAX of src/index/limits.ts.
+// INDEX_KEY_BYTES_MAX of src/metadata/index/limits.ts.
 constexpr uint32_t kKeyBytesMax = 3200;
 constexpr double kPositionEnd = 0x1p53;
 

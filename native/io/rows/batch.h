@@ -2,7 +2,7 @@
 // never reaches a disk.
 //
 // The entries are concatenated. Each has a position (f64) and a length (u32), both little endian, followed by a write set in the format of
-// src/index/README.md. All input is validated.
+// src/metadata/index/README.md. All input is validated.
 #ifndef OSTRAKA_IO_BATCH_H
 #define OSTRAKA_IO_BATCH_H
 

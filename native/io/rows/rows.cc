@@ -23,7 +23,7 @@ namespace {
 // A row that shrinks by more than this is deleted and reinserted. SQLite merges pages after a delete but not after a row shrinks, so the
 // page that held a small file's content would otherwise stay empty.
 constexpr int64_t kShorterBytes = 128;
-// SUM_MODULUS of src/index/sqlite/sqlite-file.ts.
+// SUM_MODULUS of src/metadata/index/sqlite/sqlite-file.ts.
 constexpr uint64_t kSumModulus = uint64_t{1} << 48;
 
 // Ends a function with SQLite's extended code, by which callers tell a full disk from a damaged file.

@@ -1,4 +1,4 @@
-// CompareJob (see stripe.h). It reports which shards disagree; src/storage/operations/parity-verdict.ts decides which of them are wrong.
+// CompareJob (see stripe.h). It reports which shards disagree; src/data/storage/operations/parity-verdict.ts decides which of them are wrong.
 #include <algorithm>
 #include <bitset>
 #include <cerrno>

@@ -236,7 +236,7 @@ class VerifyJob : public StripeJob {
 // is patterned; and the k+m digests of the computed shards.
 class CompareJob : public StripeJob {
  public:
-  // The flags, as in src/disk/device/native-stripe.ts. src/disk/device/stripe.ts describes them.
+  // The flags, as in src/data/disk/device/native-stripe.ts. src/data/disk/device/stripe.ts describes them.
   static constexpr int32_t kDiffers = 1;
   static constexpr int32_t kDegenerate = 2;
   // VARIED_BYTE_VALUES_MIN

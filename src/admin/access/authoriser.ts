@@ -1,10 +1,10 @@
 /** Gives the operator's commands the decisions that the S3 server would make, whether or not it runs. */
 import type { Clock } from '../../base/async/clock.js';
-import { DEFAULT_REGION } from '../../config/s3-settings.js';
+import { DEFAULT_REGION } from '../../pool/config/s3-settings.js';
 import { Authoriser } from '../../frontend/s3/access/authoriser.js';
 import type { Decision, Sender, Wanted } from '../../frontend/s3/access/request.js';
-import type { S3Report } from '../../monitoring/api/server-report.js';
-import type { ObjectStore } from '../../namespace/api/object-store.js';
+import type { S3Report } from '../monitoring/api/server-report.js';
+import type { ObjectStore } from '../../engine/namespace/api/object-store.js';
 
 export interface AccessContext {
   readonly store: ObjectStore;

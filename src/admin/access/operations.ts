@@ -2,8 +2,8 @@
 import * as v from 'valibot';
 import { integer, text } from '../../base/data/schemas.js';
 import { OperatingError } from '../../base/errors.js';
-import { findObject } from '../../objects/key-lookup.js';
-import { toText } from '../../objects/keys.js';
+import { findObject } from '../../engine/objects/key-lookup.js';
+import { toText } from '../../engine/objects/keys.js';
 import { bucketNamed } from '../../pool/lifecycle/bucket-names.js';
 import type { Pool } from '../../pool/pool.js';
 import { type Parsed, operation, ofBucket, always } from '../api/operation.js';

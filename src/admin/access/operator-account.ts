@@ -6,9 +6,9 @@ import { Mutex } from '../../base/async/mutex.js';
 import { hashPassword, isPassword } from '../../base/crypto/password-hash.js';
 import { text } from '../../base/data/schemas.js';
 import { refuse } from '../../base/errors.js';
-import { readOnlyError, type IndexStore } from '../../index/api/index-store.js';
-import { encodeSetting, jsonSetting, operatorKey } from '../../index/schema/pool-rows.js';
-import { KEY_ID } from '../../namespace/api/accounts.js';
+import { readOnlyError, type IndexStore } from '../../metadata/index/api/index-store.js';
+import { encodeSetting, jsonSetting, operatorKey } from '../../metadata/index/schema/pool-rows.js';
+import { KEY_ID } from '../../engine/namespace/api/accounts.js';
 import { PASSWORD_BYTES, PASSWORD_CHECKS_MAX } from '../limits.js';
 
 const SALT_BYTES = 32;

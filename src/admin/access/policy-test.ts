@@ -10,10 +10,10 @@ import { actionNamed, targetOf, type Action } from '../../frontend/s3/policy/act
 import { NAME, resourceArn, roleArn, roleNamedBy } from '../../frontend/s3/policy/arns.js';
 import { parsePolicy } from '../../frontend/s3/policy/document.js';
 import { parseConditionKey } from '../../frontend/s3/policy/keys.js';
-import { roleNamed, userNamed } from '../../objects/accounts/references.js';
-import { ACCESS_SETTINGS } from '../../namespace/api/access-settings.js';
-import type { User } from '../../namespace/api/accounts.js';
-import { parseVersionId } from '../../namespace/api/version-ids.js';
+import { roleNamed, userNamed } from '../../engine/objects/accounts/references.js';
+import { ACCESS_SETTINGS } from '../../engine/namespace/api/access-settings.js';
+import type { User } from '../../engine/namespace/api/accounts.js';
+import { parseVersionId } from '../../engine/namespace/api/version-ids.js';
 import { bucketNamed } from '../../pool/lifecycle/bucket-names.js';
 import type { Parsed } from '../api/operation.js';
 import { decide, type AccessContext } from './authoriser.js';

@@ -1,8 +1,8 @@
 /** The operations on groups of S3 users. */
 import * as v from 'valibot';
 import { text, texts } from '../../base/data/schemas.js';
-import { userNamed, groupNamed } from '../../objects/accounts/references.js';
-import type { AccountEdit, Group } from '../../namespace/api/accounts.js';
+import { userNamed, groupNamed } from '../../engine/objects/accounts/references.js';
+import type { AccountEdit, Group } from '../../engine/namespace/api/accounts.js';
 import { operation } from '../api/operation.js';
 import { pageFields, pageSchema, pageOf, nameOf } from '../api/page.js';
 import { rowsToChange, without, changing, names, alreadyExists, policyNames, reading, tally } from './names.js';

@@ -2,7 +2,7 @@
 import * as v from 'valibot';
 import { texts } from '../../base/data/schemas.js';
 import { OperatingError, refuse } from '../../base/errors.js';
-import { policyName } from '../../objects/accounts/policy-names.js';
+import { policyName } from '../../engine/objects/accounts/policy-names.js';
 
 export const names = v.optional(texts);
 

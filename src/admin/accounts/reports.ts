@@ -1,10 +1,10 @@
 /** Describes users, groups, roles, policies and access keys, as `--json` prints them. Times are seconds since 1970. */
 import * as v from 'valibot';
 import { text, about, flag, count, type Infer, texts } from '../../base/data/schemas.js';
-import { lostUser } from '../../objects/accounts/account-store.js';
-import { hasPolicy, keysOfUser, referrers } from '../../objects/accounts/references.js';
-import type { AccessKey, AccountView, Group, Role, User } from '../../namespace/api/accounts.js';
-import type { Buckets } from '../../namespace/api/object-store.js';
+import { lostUser } from '../../engine/objects/accounts/account-store.js';
+import { hasPolicy, keysOfUser, referrers } from '../../engine/objects/accounts/references.js';
+import type { AccessKey, AccountView, Group, Role, User } from '../../engine/namespace/api/accounts.js';
+import type { Buckets } from '../../engine/namespace/api/object-store.js';
 
 /** An access key without its secret. */
 export const keyReportSchema = v.object({

@@ -2,9 +2,9 @@
 import * as v from 'valibot';
 import { text } from '../../base/data/schemas.js';
 import { asOperatingError, OperatingError, refuse } from '../../base/errors.js';
-import type { IndexStore } from '../../index/api/index-store.js';
-import { encodeSetting, jsonSetting, rootKeysKey } from '../../index/schema/pool-rows.js';
-import type { Accounts, AccountView } from '../../namespace/api/accounts.js';
+import type { IndexStore } from '../../metadata/index/api/index-store.js';
+import { encodeSetting, jsonSetting, rootKeysKey } from '../../metadata/index/schema/pool-rows.js';
+import type { Accounts, AccountView } from '../../engine/namespace/api/accounts.js';
 import { checkOperator, type OperatorAccount } from '../access/operator-account.js';
 import { changeUser } from './users.js';
 

@@ -4,11 +4,11 @@
  */
 import { isDeepStrictEqual } from 'node:util';
 import { asOperatingError } from '../../base/errors.js';
-import { isStoreAddress } from '../../disk/identity/disk-opener.js';
-import { isValidStoreAddress } from '../../disk/s3/address.js';
-import type { Action, AdminLog } from '../../monitoring/audit/admin-log.js';
-import { ownCaller, TOKEN_USER } from '../../monitoring/audit/caller.js';
-import { fieldsOf } from '../../monitoring/audit/filter.js';
+import { isStoreAddress } from '../../data/disk/identity/disk-opener.js';
+import { isValidStoreAddress } from '../../data/disk/s3/address.js';
+import type { Action, AdminLog } from '../monitoring/audit/admin-log.js';
+import { ownCaller, TOKEN_USER } from '../monitoring/audit/caller.js';
+import { fieldsOf } from '../monitoring/audit/filter.js';
 import { type Call, isChange } from './operation.js';
 
 interface Running {

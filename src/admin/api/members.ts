@@ -1,6 +1,6 @@
 /** What the operations on disks, storage classes and jobs share. */
 import { OperatingError } from '../../base/errors.js';
-import type { Member } from '../../disk/identity/membership.js';
+import type { Member } from '../../data/disk/identity/membership.js';
 import { type MembershipChanger, findMember } from '../../pool/members/membership-changer.js';
 import type { Pool } from '../../pool/pool.js';
 import type { Host } from './host.js';

@@ -2,7 +2,7 @@
 import * as v from 'valibot';
 import { assert } from '../../base/assert.js';
 import { refuse } from '../../base/errors.js';
-import { fieldsOf } from '../../monitoring/audit/filter.js';
+import { fieldsOf } from '../monitoring/audit/filter.js';
 import type { Operation, Asked } from './operation.js';
 
 export type Listed = Pick<Operation, 'name' | 'request'>;

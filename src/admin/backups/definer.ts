@@ -1,12 +1,12 @@
 /** Gives a pool the definitions that a restore brings. In a cluster every partition gets them, as it does from the commands. */
 import * as v from 'valibot';
-import type { Definer } from '../../backup/restored-definitions.js';
+import type { Definer } from '../../copies/backup/restored-definitions.js';
 import { text } from '../../base/data/schemas.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import { formatCode } from '../../base/values/code.js';
-import { parseOwnerId } from '../../index/schema/quota-row.js';
+import { parseOwnerId } from '../../metadata/index/schema/quota-row.js';
 import { checkDefinition } from '../../pool/members/class-disks.js';
-import { parseAccess } from '../../targets/access.js';
+import { parseAccess } from '../../copies/targets/access.js';
 import type { Host, RestOfCluster } from '../api/host.js';
 import { membersOf } from '../api/members.js';
 

@@ -2,9 +2,9 @@
 import { dirname } from 'node:path';
 import { isErrno, refuse } from '../../base/errors.js';
 import { shellWord } from '../../base/printable.js';
-import { configuredMountpoints } from '../../config/fstab.js';
-import { HeldDirectory } from '../../disk/device/held-directory.js';
-import { isDirectoryAddress, liesIn } from '../../disk/object/directory-address.js';
+import { configuredMountpoints } from '../../pool/config/fstab.js';
+import { HeldDirectory } from '../../data/disk/device/held-directory.js';
+import { isDirectoryAddress, liesIn } from '../../data/disk/object/directory-address.js';
 import { type MountEntry, mountOf, mountTable } from '../../frontend/fuse/mount-table.js';
 import { pathResolver } from '../../frontend/fuse/physical-path.js';
 import type { Host } from '../api/host.js';

@@ -2,10 +2,10 @@
 import * as v from 'valibot';
 import { about, flag, integer, text } from '../../base/data/schemas.js';
 import { refuse } from '../../base/errors.js';
-import { isDirectoryAddress } from '../../disk/object/directory-address.js';
-import { credentialsSchema } from '../../backup/definitions.js';
-import { isValidDestination } from '../../backup/open-destination.js';
-import { repositoryKeySchema } from '../../backup/repository/api.js';
+import { isDirectoryAddress } from '../../data/disk/object/directory-address.js';
+import { credentialsSchema } from '../../copies/backup/definitions.js';
+import { isValidDestination } from '../../copies/backup/open-destination.js';
+import { repositoryKeySchema } from '../../copies/backup/repository/api.js';
 import type { Host } from '../api/host.js';
 import { RATE_LIMIT_MIN } from '../limits.js';
 import { type TransferPage, transferPageSchema } from './transfer-task.js';

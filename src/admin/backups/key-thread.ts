@@ -3,8 +3,8 @@ import { parentPort, workerData } from 'node:worker_threads';
 import { systemClock, systemRandom } from '../../base/async/clock.js';
 import { Secret } from '../../base/crypto/secret.js';
 import { asOperatingError, type OperatingError } from '../../base/errors.js';
-import type { RepositoryHeader, RepositoryKey } from '../../backup/repository/api.js';
-import { newRepositoryKey, unlockRepository } from '../../backup/repository/keys.js';
+import type { RepositoryHeader, RepositoryKey } from '../../copies/backup/repository/api.js';
+import { newRepositoryKey, unlockRepository } from '../../copies/backup/repository/keys.js';
 
 export interface KeyQuestion {
   /** That of an existing repository. */

@@ -2,10 +2,10 @@
 import * as v from 'valibot';
 import { about, count, flag, integer, text, texts } from '../../base/data/schemas.js';
 import { refuse } from '../../base/errors.js';
-import { copiesReportSchema } from '../../backup/backup-report.js';
-import { keepSchema } from '../../backup/definitions.js';
-import { pointReportSchema } from '../../backup/results.js';
-import { stored } from '../../backup/site.js';
+import { copiesReportSchema } from '../../copies/backup/backup-report.js';
+import { keepSchema } from '../../copies/backup/definitions.js';
+import { pointReportSchema } from '../../copies/backup/results.js';
+import { stored } from '../../copies/backup/site.js';
 import { operation, scoped } from '../api/operation.js';
 import { namesOf, off, path, transfer } from './fields.js';
 import { keyOperations } from './key-operations.js';
@@ -16,7 +16,7 @@ import { bytes, exchangedSchema, TransferTask } from './transfer-task.js';
 /** The points of one answer. Their longest names fit in a line. */
 const POINTS_MAX = 2000;
 
-const streams = () => import('../../backup/streams.js');
+const streams = () => import('../../copies/backup/streams.js');
 
 const definitionOperations = [
   operation({
@@ -221,7 +221,7 @@ const streamOperations = [
     audit: { fields: ['pool', 'into', 'keep', 'accounts', 'client'], answer: ['outcome'] },
     async run(host, request, { connection }) {
       const options = { ...request, confinedTo: request.into === undefined ? undefined : namesOf(request.into) };
-      const { ServedSession } = await import('../../backup/serve.js');
+      const { ServedSession } = await import('../../copies/backup/serve.js');
       return TransferTask.begin(host, connection, async (work, pipes) => ({
         served: await new ServedSession(host.backups.site, options, pipes, work).run(),
       }));

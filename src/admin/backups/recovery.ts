@@ -2,10 +2,10 @@
 import * as v from 'valibot';
 import { slotFingerprint } from '../../base/crypto/key-slots.js';
 import { about, flag, type Infer, text } from '../../base/data/schemas.js';
-import { connectionVariables, PROXY_VARIABLES } from '../../config/connection-variables.js';
-import { parseStoreAddress } from '../../disk/s3/address.js';
-import type { Backup, DestinationAccess } from '../../backup/definitions.js';
-import { shown } from '../../backup/site.js';
+import { connectionVariables, PROXY_VARIABLES } from '../../pool/config/connection-variables.js';
+import { parseStoreAddress } from '../../data/disk/s3/address.js';
+import type { Backup, DestinationAccess } from '../../copies/backup/definitions.js';
+import { shown } from '../../copies/backup/site.js';
 import type { Host } from '../api/host.js';
 
 export const recoverySchema = v.object({

@@ -2,16 +2,16 @@
 import type { KeySlot } from '../../base/crypto/key-slot-format.js';
 import { ignoreFailure, refuse } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
-import { isDirectoryAddress } from '../../disk/object/directory-address.js';
-import type { DestinationAccess } from '../../backup/definitions.js';
-import type { Work } from '../../backup/site.js';
-import { repositoryOptions } from '../../backup/repository-destination.js';
-import type { RepositoryHeader, RepositoryOptions } from '../../backup/repository/api.js';
-import { openRepository, readCurrentSlot, readRepositoryHeader, storeRisks } from '../../backup/repository/open-repository.js';
+import { isDirectoryAddress } from '../../data/disk/object/directory-address.js';
+import type { DestinationAccess } from '../../copies/backup/definitions.js';
+import type { Work } from '../../copies/backup/site.js';
+import { repositoryOptions } from '../../copies/backup/repository-destination.js';
+import type { RepositoryHeader, RepositoryOptions } from '../../copies/backup/repository/api.js';
+import { openRepository, readCurrentSlot, readRepositoryHeader, storeRisks } from '../../copies/backup/repository/open-repository.js';
 import type { Host } from '../api/host.js';
 import { checkDirectory } from './directory-place.js';
 
-export { changeRepositoryKey, readCurrentSlot } from '../../backup/repository/open-repository.js';
+export { changeRepositoryKey, readCurrentSlot } from '../../copies/backup/repository/open-repository.js';
 
 export const optionsOf = ({ backups }: Host, destination: DestinationAccess, work: Work): RepositoryOptions =>
   repositoryOptions(destination, { ...work, random: backups.site.random });

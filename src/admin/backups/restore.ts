@@ -2,9 +2,9 @@
 import * as v from 'valibot';
 import { about, integer, text, flag } from '../../base/data/schemas.js';
 import { asOperatingError, orElse, refuse } from '../../base/errors.js';
-import type { OpenPart } from '../../backup/choose-parts.js';
-import { normaliseDestination } from '../../backup/open-destination.js';
-import type { ReceiveResult } from '../../backup/results.js';
+import type { OpenPart } from '../../copies/backup/choose-parts.js';
+import { normaliseDestination } from '../../copies/backup/open-destination.js';
+import type { ReceiveResult } from '../../copies/backup/results.js';
 import { operation } from '../api/operation.js';
 import { refuseForeignBucket } from '../api/paths.js';
 import { SECONDS_MAX } from '../limits.js';
@@ -48,8 +48,8 @@ export const restoreOperations = [
       };
       await refuseForeignBucket(host, options.into);
       const [{ restore, restoreCluster }, { pointsOfPart }] = await Promise.all([
-        import('../../backup/restore.js'),
-        import('../../backup/choose-parts.js'),
+        import('../../copies/backup/restore.js'),
+        import('../../copies/backup/choose-parts.js'),
       ]);
       const { site } = backups;
       return TransferTask.begin(host, connection, async (work) => {

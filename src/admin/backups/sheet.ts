@@ -1,8 +1,8 @@
 /** Words the recovery sheet of a backup, for the command and the console. */
 import { shellWord } from '../../base/printable.js';
-import { isDirectoryAddress } from '../../disk/object/directory-address.js';
-import { parseStoreAddress } from '../../disk/s3/address.js';
-import { isSshAddress } from '../../backup/ssh/address.js';
+import { isDirectoryAddress } from '../../data/disk/object/directory-address.js';
+import { parseStoreAddress } from '../../data/disk/s3/address.js';
+import { isSshAddress } from '../../copies/backup/ssh/address.js';
 import type { Recovery } from './recovery.js';
 
 const KEY_FILE = 'backup.key';

@@ -8,11 +8,11 @@ import type { Clock } from '../../base/async/clock.js';
 import { about, count, flag, type Infer, texts } from '../../base/data/schemas.js';
 import { asOperatingError, type OperatingError, refuse } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
-import { transferProgressSchema } from '../../backup/backup-report.js';
-import type { BackupService } from '../../backup/backup-service.js';
-import { Meter } from '../../backup/meter.js';
-import * as results from '../../backup/results.js';
-import { BytePipe, isPieces } from '../../backup/transfer/byte-pipe.js';
+import { transferProgressSchema } from '../../copies/backup/backup-report.js';
+import type { BackupService } from '../../copies/backup/backup-service.js';
+import { Meter } from '../../copies/backup/meter.js';
+import * as results from '../../copies/backup/results.js';
+import { BytePipe, isPieces } from '../../copies/backup/transfer/byte-pipe.js';
 import type { Host } from '../api/host.js';
 import { CONTROL_LINE_BYTES_MAX } from '../limits.js';
 

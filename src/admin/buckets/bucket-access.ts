@@ -5,8 +5,8 @@ import { isPublicGrant } from '../../frontend/s3/access/acl.js';
 import { PUBLIC_BLOCKS, type BucketRules } from '../../frontend/s3/access/bucket-rules.js';
 import { parsePolicy } from '../../frontend/s3/policy/document.js';
 import { isPublic } from '../../frontend/s3/policy/public.js';
-import { ACCESS_SETTINGS } from '../../namespace/api/access-settings.js';
-import type { Bucket } from '../../namespace/api/object-store.js';
+import { ACCESS_SETTINGS } from '../../engine/namespace/api/access-settings.js';
+import type { Bucket } from '../../engine/namespace/api/object-store.js';
 import { type AccessContext, authoriserOf } from '../access/authoriser.js';
 import type { BucketReport, BucketAccessReport } from './reports.js';
 

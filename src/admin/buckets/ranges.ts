@@ -3,7 +3,7 @@ import * as v from 'valibot';
 import { KEYS_END, type KeySpan } from '../../base/data/bucket-layout.js';
 import { about, count, flag, integer, text, type Infer } from '../../base/data/schemas.js';
 import { refuse } from '../../base/errors.js';
-import { toText } from '../../objects/keys.js';
+import { toText } from '../../engine/objects/keys.js';
 import type { Host, RestOfCluster } from '../api/host.js';
 import { operation } from '../api/operation.js';
 import { nameOf } from '../api/page.js';

@@ -9,12 +9,12 @@ import type { Log } from '../../base/log.js';
 import { exists } from '../../base/owned-files.js';
 import { backoffMs } from '../../base/tasks/backoff.js';
 import { reachDaemon } from '../socket/control-client.js';
-import type { Folders, PoolIdentity } from '../../config/folders.js';
-import { EventStore, openTrouble } from '../../monitoring/events/event-store.js';
-import { DAEMON_TROUBLE } from '../../monitoring/events/tracker.js';
-import { Dispatcher, pendingFor } from '../../monitoring/alerts/dispatcher.js';
-import { BACKOFF, CRASH_RETRY_MS, STOP_GRACE_MS } from '../../monitoring/alerts/limits.js';
-import { receiversPath } from '../../monitoring/alerts/receivers.js';
+import type { Folders, PoolIdentity } from '../../pool/config/folders.js';
+import { EventStore, openTrouble } from '../monitoring/events/event-store.js';
+import { DAEMON_TROUBLE } from '../monitoring/events/tracker.js';
+import { Dispatcher, pendingFor } from '../monitoring/alerts/dispatcher.js';
+import { BACKOFF, CRASH_RETRY_MS, STOP_GRACE_MS } from '../monitoring/alerts/limits.js';
+import { receiversPath } from '../monitoring/alerts/receivers.js';
 
 /** Words the variables that systemd gives to ExecStopPost=; see systemd.exec(5). */
 function causeOf({ SERVICE_RESULT: result, EXIT_CODE: how, EXIT_STATUS: status }: NodeJS.ProcessEnv): string {

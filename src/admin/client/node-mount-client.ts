@@ -1,10 +1,10 @@
 /** Reaches the process that serves a partition's mount on this node (node/node-mount.ts). */
 import { systemClock } from '../../base/async/clock.js';
 import { ignoreFailure, OperatingError } from '../../base/errors.js';
-import { partitionName } from '../../config/partition-name.js';
-import { serviceSocket } from '../../config/cluster-settings.js';
-import type { Folders } from '../../config/folders.js';
-import { definedPools } from '../../config/pool-definition.js';
+import { partitionName } from '../../pool/config/partition-name.js';
+import { serviceSocket } from '../../pool/config/cluster-settings.js';
+import type { Folders } from '../../pool/config/folders.js';
+import { definedPools } from '../../pool/config/pool-definition.js';
 import { ControlClient } from '../socket/control-client.js';
 
 /** A mount's process that is stopped must not make the status of its partition hang. */

@@ -4,8 +4,8 @@
  * the locks on the disks decide which process owns the pool (I9).
  */
 import { crashOnBug, isErrno } from '../../base/errors.js';
-import { openNativeDirectory } from '../../disk/device/native-disk.js';
-import { ensureFolder, poolPaths, type Folders } from '../../config/folders.js';
+import { openNativeDirectory } from '../../data/disk/device/native-disk.js';
+import { ensureFolder, poolPaths, type Folders } from '../../pool/config/folders.js';
 
 /**
  * Runs `open` unless another command holds the lock. The lock is released when `open` settles or the process exits.

@@ -6,12 +6,12 @@ import { readFile } from 'node:fs/promises';
 import { systemClock, resultWithin } from '../../base/async/clock.js';
 import { describeProcess, processTitle } from '../../base/describe-process.js';
 import { crashOnBug, isErrno, OperatingError, orElse } from '../../base/errors.js';
-import { nodeNotRunning } from '../../config/cluster-settings.js';
-import type { Folders } from '../../config/folders.js';
-import type { PoolDefinition } from '../../config/pool-definition.js';
+import { nodeNotRunning } from '../../pool/config/cluster-settings.js';
+import type { Folders } from '../../pool/config/folders.js';
+import type { PoolDefinition } from '../../pool/config/pool-definition.js';
 import { cleanStaleMount, isStaleMount, isWaitingMount } from '../../frontend/fuse/stale-mount.js';
-import type { StatusReport } from '../../monitoring/api/status-report.js';
-import { SERVED_BACKUP } from '../../process/launch.js';
+import type { StatusReport } from '../monitoring/api/status-report.js';
+import { SERVED_BACKUP } from '../../pool/process/launch.js';
 import type { Client } from '../operations.js';
 import { reachDaemon } from '../socket/control-client.js';
 
@@ -128,7 +128,7 @@ async function offlineStatus(folders: Folders, definition: PoolDefinition): Prom
   const { lastMountpoint } = definition;
   const dead = lastMountpoint !== null && (await isStale(lastMountpoint));
   // A command that finds a daemon does not need the code that examines disks.
-  const { reportClosedPool } = await import('../../monitoring/status/closed-pool-report.js');
+  const { reportClosedPool } = await import('../monitoring/status/closed-pool-report.js');
   return reportClosedPool(folders, definition, dead ? lastMountpoint : undefined);
 }
 

@@ -1,8 +1,8 @@
 /** Finds the directories that stand where a disk or a volume belongs, or that would not outlast the machine's memory. */
 import { OperatingError, refuse } from '../../base/errors.js';
 import { shellWord } from '../../base/printable.js';
-import { configuredMountpoints } from '../../config/fstab.js';
-import { liesIn } from '../../disk/object/directory-address.js';
+import { configuredMountpoints } from '../../pool/config/fstab.js';
+import { liesIn } from '../../data/disk/object/directory-address.js';
 import { type MountEntry, mountOf, mountTable } from '../../frontend/fuse/mount-table.js';
 import { pathResolver } from '../../frontend/fuse/physical-path.js';
 

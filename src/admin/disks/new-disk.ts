@@ -1,6 +1,6 @@
 /** Checks a directory or store that is to become a disk. */
-import { isStoreAddress } from '../../disk/identity/disk-opener.js';
-import { probeDisk } from '../../monitoring/health/probe.js';
+import { isStoreAddress } from '../../data/disk/identity/disk-opener.js';
+import { probeDisk } from '../monitoring/health/probe.js';
 import { checkCandidate, fileSystemWarnings } from '../../pool/members/candidates.js';
 import { type PlacedDisk, sharedDeviceWarnings } from '../../pool/members/devices.js';
 import { isSamePlace, refuseOverlap, notAStore, tryStores } from '../../pool/members/store-disks.js';

@@ -7,14 +7,14 @@ import { flag, about, text, texts, type Infer } from '../../base/data/schemas.js
 import { ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
 import { parseCode } from '../../base/values/code.js';
-import { takesWrites, type SetMember } from '../../disk/disk-set.js';
-import { diskReportSchema } from '../../monitoring/api/status-report.js';
-import { reportPool } from '../../monitoring/status/pool-report.js';
+import { takesWrites, type SetMember } from '../../data/disk/disk-set.js';
+import { diskReportSchema } from '../monitoring/api/status-report.js';
+import { reportPool } from '../monitoring/status/pool-report.js';
 import { leftText, remaindersWithout } from '../../pool/members/class-disks.js';
 import { blobsThatNeed } from '../../pool/members/disk-use.js';
 import { takenOffline, type PlannedOutages } from '../../pool/members/planned-outages.js';
 import type { Pool } from '../../pool/pool.js';
-import { votersNeeded } from '../../quorum/change-membership.js';
+import { votersNeeded } from '../../metadata/quorum/change-membership.js';
 import type { Host } from '../api/host.js';
 import { memberNamed, probeDisksNow, membersOf } from '../api/members.js';
 

@@ -1,11 +1,11 @@
 /** Works out the space that a pool would have with one more disk. It writes nothing. */
-import { withDirectory } from '../../disk/identity/disk-opener.js';
-import { checkUnused } from '../../disk/identity/superblock-file.js';
-import { placeOpener, capacityAt } from '../../disk/places.js';
-import { probeDisk } from '../../monitoring/health/probe.js';
+import { withDirectory } from '../../data/disk/identity/disk-opener.js';
+import { checkUnused } from '../../data/disk/identity/superblock-file.js';
+import { placeOpener, capacityAt } from '../../data/disk/places.js';
+import { probeDisk } from '../monitoring/health/probe.js';
 import { previewCodes, type SpacePreview } from '../../pool/offline/space-preview.js';
 import type { Pool } from '../../pool/pool.js';
-import { Forecast, type ForecastDisk } from '../../storage/disks/forecast.js';
+import { Forecast, type ForecastDisk } from '../../data/storage/disks/forecast.js';
 import { checkNewDisk } from './new-disk.js';
 
 /** @throws OperatingError if the directory is unsuitable */

@@ -3,7 +3,7 @@ import * as v from 'valibot';
 import { type KeySlot, keySlotListSchema, macSchema } from '../../base/crypto/key-slot-format.js';
 import { about, type Infer, count, texts } from '../../base/data/schemas.js';
 import { refuse } from '../../base/errors.js';
-import type { PoolKeySlots } from '../../disk/pool-key-slots.js';
+import type { PoolKeySlots } from '../../data/disk/pool-key-slots.js';
 import type { Pool } from '../../pool/pool.js';
 import { operation } from '../api/operation.js';
 

@@ -4,10 +4,10 @@ import { systemClock } from '../../base/async/clock.js';
 import { type Location, contentBytesOf } from '../../base/data/location.js';
 import { count, about, text, flag, type Infer, integer } from '../../base/data/schemas.js';
 import { XATTR_VALUE_BYTES_MAX } from '../../base/limits.js';
-import { classOf } from '../../index/schema/class-rows.js';
-import { isRegular } from '../../namespace/api/modes.js';
+import { classOf } from '../../metadata/index/schema/class-rows.js';
+import { isRegular } from '../../engine/namespace/api/modes.js';
 import type { Pool } from '../../pool/pool.js';
-import { isCompressed } from '../../storage/codec/layout.js';
+import { isCompressed } from '../../data/storage/codec/layout.js';
 import { operation } from '../api/operation.js';
 import { placeFields, findPlace } from '../api/paths.js';
 

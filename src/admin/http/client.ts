@@ -3,7 +3,7 @@ import * as v from 'valibot';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import { HttpClient, readBody } from '../../base/net/http.js';
 import { API_PATH } from '../../frontend/console/api/messages.js';
-import { errorSchema, errorFrom } from '../../process/error-message.js';
+import { errorSchema, errorFrom } from '../../pool/process/error-message.js';
 import type { Verb, InputOf, AnswerOf } from '../operations.js';
 import { POOL_HEADER, TASK_HEADER } from './protocol.js';
 

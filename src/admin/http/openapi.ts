@@ -2,9 +2,9 @@
 import { toJsonSchema, type JsonSchema } from '@valibot/to-json-schema';
 import * as v from 'valibot';
 import { API_PATH } from '../../frontend/console/api/messages.js';
-import { fieldsOf } from '../../monitoring/audit/filter.js';
+import { fieldsOf } from '../monitoring/audit/filter.js';
 import { uuid } from '../../base/data/schemas.js';
-import { errorSchema } from '../../process/error-message.js';
+import { errorSchema } from '../../pool/process/error-message.js';
 import { type Operation, ACCESS, isOverHttp } from '../api/operation.js';
 import type { OperationTable } from '../api/table.js';
 import { IMPLIED } from '../tokens/implied.js';

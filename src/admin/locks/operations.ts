@@ -2,10 +2,10 @@
 import * as v from 'valibot';
 import { flag, about, text, type Infer, integer, count } from '../../base/data/schemas.js';
 import { OperatingError } from '../../base/errors.js';
-import { NO_DIRECTORY, NO_END } from '../../index/schema/lock-rows.js';
-import { lockOf, protectionOf } from '../../namespace/api/locks.js';
-import { isDirectory } from '../../namespace/api/modes.js';
-import { lockedBelowUntilMs } from '../../namespace/transactions/locked-entries.js';
+import { NO_DIRECTORY, NO_END } from '../../metadata/index/schema/lock-rows.js';
+import { lockOf, protectionOf } from '../../engine/namespace/api/locks.js';
+import { isDirectory } from '../../engine/namespace/api/modes.js';
+import { lockedBelowUntilMs } from '../../engine/namespace/transactions/locked-entries.js';
 import type { Pool } from '../../pool/pool.js';
 import { type Steps, operation } from '../api/operation.js';
 import { placeFields, findPlace } from '../api/paths.js';

@@ -1,12 +1,12 @@
 /** Puts back every lost or given-up range that a backup has. A file that cannot be repaired holds up no other (I16). */
 import { Buffer } from 'node:buffer';
-import { checkDisks, lostBytesOf, type LostExtent, type LostFile } from '../../durability/recover/lost-file.js';
+import { checkDisks, lostBytesOf, type LostExtent, type LostFile } from '../../engine/durability/recover/lost-file.js';
 import { asOperatingError } from '../../base/errors.js';
-import { classOf } from '../../index/schema/class-rows.js';
-import { GIVEN_UP } from '../../index/schema/extent-row.js';
-import { toText } from '../../objects/keys.js';
-import type { Work } from '../../backup/site.js';
-import type { PutBackResult } from '../../backup/results.js';
+import { classOf } from '../../metadata/index/schema/class-rows.js';
+import { GIVEN_UP } from '../../metadata/index/schema/extent-row.js';
+import { toText } from '../../engine/objects/keys.js';
+import type { Work } from '../../copies/backup/site.js';
+import type { PutBackResult } from '../../copies/backup/results.js';
 import type { Host } from '../api/host.js';
 import { BackupCopies, type Candidate } from './backup-copies.js';
 import { changing, filesWith, list, lostBlobs, repairSharers } from './lost-files.js';

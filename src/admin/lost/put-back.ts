@@ -8,13 +8,13 @@ import type { Uuid } from '../../base/data/ids.js';
 import { asOperatingError, OperatingError, refuse } from '../../base/errors.js';
 import { MiB } from '../../base/limits.js';
 import { nativeIo } from '../../base/native/native-io.js';
-import { lostBytesOf, type LostExtent, type LostFile } from '../../durability/recover/lost-file.js';
+import { lostBytesOf, type LostExtent, type LostFile } from '../../engine/durability/recover/lost-file.js';
 import { CHECKSUM_ALGORITHMS } from '../../frontend/s3/api/exchange.js';
 import { DigestSet, hexToBase64, prepare, type Algorithm } from '../../frontend/s3/hashing/digest-set.js';
-import { classOf } from '../../index/schema/class-rows.js';
-import { decodeObject, decodeObjectParts, hasCustomerKey, objectKey, objectPartsKey } from '../../index/schema/object-rows.js';
+import { classOf } from '../../metadata/index/schema/class-rows.js';
+import { decodeObject, decodeObjectParts, hasCustomerKey, objectKey, objectPartsKey } from '../../metadata/index/schema/object-rows.js';
 import type { Pool } from '../../pool/pool.js';
-import { geometryOf, recordSeed } from '../../storage/format/record.js';
+import { geometryOf, recordSeed } from '../../data/storage/format/record.js';
 import type { PutBack } from './reports.js';
 import type { SharedRepairs } from './shared-repairs.js';
 

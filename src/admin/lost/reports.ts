@@ -1,7 +1,7 @@
 /** The files that have lost data, and the outcome of putting one back. */
 import * as v from 'valibot';
 import { integer, about, text, count, type Infer, flag } from '../../base/data/schemas.js';
-import { SAVED_GENERATION } from '../../index/schema/snapshot-rows.js';
+import { SAVED_GENERATION } from '../../metadata/index/schema/snapshot-rows.js';
 
 export const fileIdSchema = v.strictObject({
   ino: integer(1),

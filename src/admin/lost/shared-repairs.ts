@@ -1,9 +1,9 @@
 /** Remembers where the ranges of lost blobs were put back, so that the other files with those ranges share the new blobs. */
 import { LRUCache } from 'lru-cache';
 import type { BlobId } from '../../base/data/ids.js';
-import { GIVEN_UP } from '../../index/schema/extent-row.js';
-import type { LostExtent } from '../../durability/recover/lost-file.js';
-import type { Piece, SharedPiece } from '../../namespace/content/lost-extents.js';
+import { GIVEN_UP } from '../../metadata/index/schema/extent-row.js';
+import type { LostExtent } from '../../engine/durability/recover/lost-file.js';
+import type { Piece, SharedPiece } from '../../engine/namespace/content/lost-extents.js';
 import type { Pool } from '../../pool/pool.js';
 
 /** The remembered ranges, which take about 30 MiB. */

@@ -1,9 +1,9 @@
 /** The operations that copy buckets from another S3 server. In a cluster, each bucket is copied by the leader of its partition. */
 import * as v from 'valibot';
 import { about, flag, integer, text, texts } from '../../base/data/schemas.js';
-import { credentialsSchema } from '../../backup/definitions.js';
-import { PROFILE_NAME } from '../../migration/access.js';
-import { faultOfSource, migrationSchema, normaliseSource, problemSchema, type Migration } from '../../migration/reports.js';
+import { credentialsSchema } from '../../copies/backup/definitions.js';
+import { PROFILE_NAME } from '../../copies/migration/access.js';
+import { faultOfSource, migrationSchema, normaliseSource, problemSchema, type Migration } from '../../copies/migration/reports.js';
 import { defaultOwner } from '../accounts/users.js';
 import { always, operation } from '../api/operation.js';
 import { pageFields, pageOf, pageSchema, type Page } from '../api/page.js';

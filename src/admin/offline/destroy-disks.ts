@@ -7,11 +7,11 @@
  * renamed superblock still proves whose disk it is, and goes last.
  */
 import { allSettled, asOperatingError, isErrno, OperatingError } from '../../base/errors.js';
-import { LOCK_FILE } from '../../disk/device/native-disk.js';
-import { readSuperblock, RETIRED_FILE } from '../../disk/identity/superblock-file.js';
-import { SUPERBLOCK_FILE, type Superblock } from '../../disk/identity/superblock.js';
+import { LOCK_FILE } from '../../data/disk/device/native-disk.js';
+import { readSuperblock, RETIRED_FILE } from '../../data/disk/identity/superblock-file.js';
+import { SUPERBLOCK_FILE, type Superblock } from '../../data/disk/identity/superblock.js';
 import { DISK_LAYOUT, listOwn, removeOwn, removeRegular, type Listing } from '../../pool/offline/own-files.js';
-import { openPlace, pathIn, type OpenPlace } from '../../disk/places.js';
+import { openPlace, pathIn, type OpenPlace } from '../../data/disk/places.js';
 
 /** These are neither a user's files nor part of `DISK_LAYOUT`. */
 const NOT_REPORTED: ReadonlySet<string> = new Set([SUPERBLOCK_FILE, RETIRED_FILE, LOCK_FILE, 'lost+found']);

@@ -3,17 +3,17 @@ import { lstat, rm, rmdir } from 'node:fs/promises';
 import { basename, dirname } from 'node:path';
 import { asOperatingError, ignoreFailure, isErrno } from '../../base/errors.js';
 import { exists } from '../../base/owned-files.js';
-import { removeDestroyRecord, type DestroyRecord } from '../../config/destroy-record.js';
-import { daemonPaths, poolPaths, syncFolder, unlinkSocket, type Folders, type PoolIdentity } from '../../config/folders.js';
-import { definitionPath } from '../../config/pool-definition.js';
-import { adoptSharedPath } from '../../config/shared-files.js';
-import { openNativeDirectory } from '../../disk/device/native-disk.js';
-import { AUDIT_FILE_NAME } from '../../monitoring/audit/line.js';
-import { EVENT_FILE_NAME, eventFolder } from '../../monitoring/events/event-store.js';
+import { removeDestroyRecord, type DestroyRecord } from '../../pool/config/destroy-record.js';
+import { daemonPaths, poolPaths, syncFolder, unlinkSocket, type Folders, type PoolIdentity } from '../../pool/config/folders.js';
+import { definitionPath } from '../../pool/config/pool-definition.js';
+import { adoptSharedPath } from '../../pool/config/shared-files.js';
+import { openNativeDirectory } from '../../data/disk/device/native-disk.js';
+import { AUDIT_FILE_NAME } from '../monitoring/audit/line.js';
+import { EVENT_FILE_NAME, eventFolder } from '../monitoring/events/event-store.js';
 import { outagesPath } from '../../pool/members/planned-outages.js';
 import { removeMemoryReplica } from '../../pool/memory-replica.js';
 import { listOwn, removeOwn, type Layout } from '../../pool/offline/own-files.js';
-import { removeMountState } from '../../process/takeover.js';
+import { removeMountState } from '../../pool/process/takeover.js';
 
 /** A pool's name may contain dots, but no other character that is special in a pattern. */
 function literal(name: string): string {

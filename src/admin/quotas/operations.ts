@@ -2,10 +2,10 @@
 import * as v from 'valibot';
 import { about, text, count, type Infer, integer } from '../../base/data/schemas.js';
 import { OperatingError, refuse } from '../../base/errors.js';
-import { usageFields } from '../../monitoring/api/quota-report.js';
-import { figuresOf } from '../../monitoring/status/quota-usage.js';
-import { toText } from '../../objects/keys.js';
-import type { Quota } from '../../namespace/transactions/quotas.js';
+import { usageFields } from '../monitoring/api/quota-report.js';
+import { figuresOf } from '../monitoring/status/quota-usage.js';
+import { toText } from '../../engine/objects/keys.js';
+import type { Quota } from '../../engine/namespace/transactions/quotas.js';
 import { directoryPaths } from '../../pool/jobs/inode-paths.js';
 import { bucketNamed } from '../../pool/lifecycle/bucket-names.js';
 import type { Pool } from '../../pool/pool.js';

@@ -2,11 +2,11 @@
 import * as v from 'valibot';
 import { about, flag, integer, text } from '../../base/data/schemas.js';
 import { refuse } from '../../base/errors.js';
-import { parseOwnerId, type OwnerId } from '../../index/schema/quota-row.js';
-import { QUOTA_KINDS, quotaUsageSchema, type QuotaUsage } from '../../monitoring/api/quota-report.js';
-import { isNearlyFull } from '../../monitoring/api/quota-share.js';
-import { quotaUsage } from '../../monitoring/status/quota-usage.js';
-import { userNamed } from '../../objects/accounts/references.js';
+import { parseOwnerId, type OwnerId } from '../../metadata/index/schema/quota-row.js';
+import { QUOTA_KINDS, quotaUsageSchema, type QuotaUsage } from '../monitoring/api/quota-report.js';
+import { isNearlyFull } from '../monitoring/api/quota-share.js';
+import { quotaUsage } from '../monitoring/status/quota-usage.js';
+import { userNamed } from '../../engine/objects/accounts/references.js';
 import type { Host } from '../api/host.js';
 import { nothing, operation, type Parsed } from '../api/operation.js';
 import { pageFields, pageOf, pageSchema, type Page } from '../api/page.js';

@@ -1,14 +1,14 @@
 /** What the console of a daemon and that of a node share: their settings, and the names and links under which they are reached. */
 import { hostname } from 'node:os';
 import type { Log } from '../../base/log.js';
-import type { Folders } from '../../config/folders.js';
+import type { Folders } from '../../pool/config/folders.js';
 import type { LoginReport } from '../api/host.js';
 import { OperatingError } from '../../base/errors.js';
-import type { ConsoleSettings } from '../../config/console-settings.js';
-import { type PoolDefinition, readDefinition, storeConsoleSettings } from '../../config/pool-definition.js';
+import type { ConsoleSettings } from '../../pool/config/console-settings.js';
+import { type PoolDefinition, readDefinition, storeConsoleSettings } from '../../pool/config/pool-definition.js';
 import type { S3Server } from '../../frontend/s3/api/server.js';
-import { type ConsoleReport, consoleReport } from '../../monitoring/api/server-report.js';
-import { ServerRunner } from '../../process/server-runner.js';
+import { type ConsoleReport, consoleReport } from '../monitoring/api/server-report.js';
+import { ServerRunner } from '../../pool/process/server-runner.js';
 
 /** Returns the host names that the console accepts besides localhost, plain addresses and the name that it listens on. */
 export function hostNamesOf({ host, domains = [] }: ConsoleSettings): string[] {

@@ -2,14 +2,14 @@
 import { hostname } from 'node:os';
 import { isDeepStrictEqual } from 'node:util';
 import type { Log } from '../../base/log.js';
-import type { Folders } from '../../config/folders.js';
+import type { Folders } from '../../pool/config/folders.js';
 import { must } from '../../base/assert.js';
-import type { ConsoleSettings } from '../../config/console-settings.js';
-import { type PoolDefinition, readDefinition, storeS3Settings, storeWebsiteSettings } from '../../config/pool-definition.js';
-import type { S3Settings, WebsiteSettings } from '../../config/s3-settings.js';
+import type { ConsoleSettings } from '../../pool/config/console-settings.js';
+import { type PoolDefinition, readDefinition, storeS3Settings, storeWebsiteSettings } from '../../pool/config/pool-definition.js';
+import type { S3Settings, WebsiteSettings } from '../../pool/config/s3-settings.js';
 import type { S3Server, WebsiteHosts } from '../../frontend/s3/api/server.js';
-import { s3Report, type S3Report, websiteServerReport, type WebsiteServerReport } from '../../monitoring/api/server-report.js';
-import { ServerRunner, type ServerRunnerOptions } from '../../process/server-runner.js';
+import { s3Report, type S3Report, websiteServerReport, type WebsiteServerReport } from '../monitoring/api/server-report.js';
+import { ServerRunner, type ServerRunnerOptions } from '../../pool/process/server-runner.js';
 
 export interface S3RunnerOptions {
   readonly folders: Folders;

@@ -2,14 +2,14 @@
 import { isDeepStrictEqual } from 'node:util';
 import * as v from 'valibot';
 import { about, texts, text, count, flag } from '../../base/data/schemas.js';
-import { clusterReportSchema } from '../../monitoring/api/cluster-report.js';
-import { consoleSettingsSchema } from '../../config/console-settings.js';
-import { s3SettingsSchema, websiteSettingsSchema } from '../../config/s3-settings.js';
-import { settingsSchema } from '../../config/settings.js';
-import { withSnakeCase, RELEASED_JOB_FIELDS } from '../../monitoring/api/json.js';
-import { s3ReportSchema, consoleReportSchema, websiteServerReportSchema } from '../../monitoring/api/server-report.js';
-import { statusReportSchema } from '../../monitoring/api/status-report.js';
-import { withOwnHeap } from '../../process/own-memory.js';
+import { clusterReportSchema } from '../monitoring/api/cluster-report.js';
+import { consoleSettingsSchema } from '../../pool/config/console-settings.js';
+import { s3SettingsSchema, websiteSettingsSchema } from '../../pool/config/s3-settings.js';
+import { settingsSchema } from '../../pool/config/settings.js';
+import { withSnakeCase, RELEASED_JOB_FIELDS } from '../monitoring/api/json.js';
+import { s3ReportSchema, consoleReportSchema, websiteServerReportSchema } from '../monitoring/api/server-report.js';
+import { statusReportSchema } from '../monitoring/api/status-report.js';
+import { withOwnHeap } from '../../pool/process/own-memory.js';
 import { loginReportSchema, stoppedSchema, stopProgressSchema } from '../api/host.js';
 import { serviceOperation, operation, nothing, scoped } from '../api/operation.js';
 

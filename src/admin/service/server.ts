@@ -2,7 +2,7 @@
 import * as v from 'valibot';
 import { about, text, texts } from '../../base/data/schemas.js';
 import { refuse } from '../../base/errors.js';
-import { serverOptionsSchema } from '../../config/server-settings.js';
+import { serverOptionsSchema } from '../../pool/config/server-settings.js';
 import type { Service, ServerControl } from '../api/host.js';
 import { nothing, operation, serviceOperation } from '../api/operation.js';
 

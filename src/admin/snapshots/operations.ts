@@ -2,9 +2,9 @@
 import * as v from 'valibot';
 import { must } from '../../base/assert.js';
 import { about, flag, text, count, integer } from '../../base/data/schemas.js';
-import { ROOT_INO } from '../../index/schema/inode-row.js';
-import { scheduleReportSchema } from '../../monitoring/api/status-report.js';
-import type { Snapshot } from '../../namespace/api/snapshots.js';
+import { ROOT_INO } from '../../metadata/index/schema/inode-row.js';
+import { scheduleReportSchema } from '../monitoring/api/status-report.js';
+import type { Snapshot } from '../../engine/namespace/api/snapshots.js';
 import { timeName, PERIODS, scheduledAt } from '../../pool/jobs/snapshot-schedule.js';
 import { SCHEDULE_COUNT_MAX } from '../../pool/limits.js';
 import type { Host } from '../api/host.js';

@@ -1,7 +1,7 @@
 /** Snapshots as the control protocol and `--json` show them. Times are seconds since 1970. */
 import * as v from 'valibot';
 import { text, count, about, flag, type Infer, texts } from '../../base/data/schemas.js';
-import type { Snapshot } from '../../namespace/api/snapshots.js';
+import type { Snapshot } from '../../engine/namespace/api/snapshots.js';
 import type { Pool } from '../../pool/pool.js';
 import { RESTORE_DEPTH_MAX } from '../limits.js';
 

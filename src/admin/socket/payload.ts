@@ -6,8 +6,8 @@ import type { Buffer } from 'node:buffer';
 import type { MessageStream } from '../../base/async/message-stream.js';
 import { lengthOf } from '../../base/data/bytes.js';
 import { refuse } from '../../base/errors.js';
-import { fieldsOf } from '../../monitoring/audit/filter.js';
-import { isPieces } from '../../backup/transfer/byte-pipe.js';
+import { fieldsOf } from '../monitoring/audit/filter.js';
+import { isPieces } from '../../copies/backup/transfer/byte-pipe.js';
 
 /** Returns the message for the line, and the bytes that follow it. */
 export function splitPayload(message: unknown): [line: unknown, ...payload: Buffer[]] {

@@ -7,7 +7,7 @@ import { repeatEvery } from '../../base/async/repeat-every.js';
 import { ignoreFailure } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import type { ControlServer } from './control-server.js';
-import { poolPaths, writePid, type Folders } from '../../config/folders.js';
+import { poolPaths, writePid, type Folders } from '../../pool/config/folders.js';
 
 /** How often the daemon checks that commands can still find it. */
 const REACH_INTERVAL_MS = 5000;

@@ -5,7 +5,7 @@ import { systemRandom } from '../../base/async/clock.js';
 import { about, text, texts } from '../../base/data/schemas.js';
 import { OperatingError, refuse } from '../../base/errors.js';
 import { issuerName } from '../../frontend/s3/sso/issuers.js';
-import { providerNamed } from '../../objects/accounts/references.js';
+import { providerNamed } from '../../engine/objects/accounts/references.js';
 import { alreadyExists, changing, reading } from '../accounts/names.js';
 import type { Host } from '../api/host.js';
 import { operation } from '../api/operation.js';

@@ -4,7 +4,7 @@ import { refuse } from '../../base/errors.js';
 import { S3Error } from '../../frontend/s3/protocol/errors.js';
 import { claimsOf, isAdministrator, personOf, userOf, audiencesOf, foreignClient } from '../../frontend/s3/sso/persons.js';
 import { clientOf } from '../../frontend/s3/sso/provider-client.js';
-import type { AccountView, Provider } from '../../namespace/api/accounts.js';
+import type { AccountView, Provider } from '../../engine/namespace/api/accounts.js';
 import type { ProviderTestReport } from './settings.js';
 
 /** @throws OperatingError */

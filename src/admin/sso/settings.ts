@@ -4,7 +4,7 @@ import { about, count, flag, integer, text, texts, type Infer } from '../../base
 import { refuse } from '../../base/errors.js';
 import { printable } from '../../base/printable.js';
 import { certificatesIn, DISCOVERY_PATH, isPermitted, providerArn } from '../../frontend/s3/sso/issuers.js';
-import type { Provider } from '../../namespace/api/accounts.js';
+import type { Provider } from '../../engine/namespace/api/accounts.js';
 import { defaultOwner } from '../accounts/users.js';
 import type { Parsed } from '../api/operation.js';
 import { OWNER_ID_MAX } from '../limits.js';

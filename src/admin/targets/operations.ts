@@ -2,14 +2,14 @@
 import * as v from 'valibot';
 import { about, count, flag, type Infer, integer, text, texts } from '../../base/data/schemas.js';
 import { refuse } from '../../base/errors.js';
-import { storesOverlap } from '../../disk/s3/address.js';
-import { type BucketRules, notificationRuleSchema, replicationRuleSchema, rulesOf } from '../../namespace/api/outbox.js';
-import { checkBucketName } from '../../objects/bucket-store.js';
-import { noSuchTarget } from '../../objects/outbox/target-queues.js';
+import { storesOverlap } from '../../data/disk/s3/address.js';
+import { type BucketRules, notificationRuleSchema, replicationRuleSchema, rulesOf } from '../../engine/namespace/api/outbox.js';
+import { checkBucketName } from '../../engine/objects/bucket-store.js';
+import { noSuchTarget } from '../../engine/objects/outbox/target-queues.js';
 import { bucketNamed } from '../../pool/lifecycle/bucket-names.js';
-import { accessFields } from '../../targets/access.js';
-import { BACKLOG_DEFAULT, BACKLOG_MAX } from '../../targets/limits.js';
-import { mergeTargetReports, targetReportSchema } from '../../targets/target-report.js';
+import { accessFields } from '../../copies/targets/access.js';
+import { BACKLOG_DEFAULT, BACKLOG_MAX } from '../../copies/targets/limits.js';
+import { mergeTargetReports, targetReportSchema } from '../../copies/targets/target-report.js';
 import type { Host } from '../api/host.js';
 import { always, ofBucket, operation } from '../api/operation.js';
 

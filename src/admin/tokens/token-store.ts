@@ -3,8 +3,8 @@ import * as v from 'valibot';
 import { DecodeError } from '../../base/data/bytes.js';
 import { text, about, texts, flag, count, type Infer } from '../../base/data/schemas.js';
 import { OperatingError } from '../../base/errors.js';
-import type { IndexStore } from '../../index/api/index-store.js';
-import { decodeSetting, encodeSetting, tokensKey } from '../../index/schema/pool-rows.js';
+import type { IndexStore } from '../../metadata/index/api/index-store.js';
+import { decodeSetting, encodeSetting, tokensKey } from '../../metadata/index/schema/pool-rows.js';
 import { TOKENS_BYTES_MAX } from '../limits.js';
 
 export const tokenReportSchema = v.object({

@@ -1,4 +1,4 @@
-/** The stored form of an encrypted pool's key slots. src/disk/README.md specifies it, and key-slots.ts creates and opens the slots. */
+/** The stored form of an encrypted pool's key slots. src/data/disk/README.md specifies it, and key-slots.ts creates and opens the slots. */
 import * as v from 'valibot';
 import { integer } from '../data/schemas.js';
 

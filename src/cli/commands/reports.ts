@@ -1,13 +1,13 @@
 /** The parts of the status that several commands print. */
 import { plural } from '../../base/plural.js';
 import { formatBytes } from '../../base/values/size.js';
-import type { HealResult } from '../../durability/repair/heal.js';
-import type { ClassReport, Survival } from '../../monitoring/api/class-report.js';
-import { progressText, spanText, transferText } from '../../monitoring/api/copies-text.js';
-import type { UploadsSummary } from '../../monitoring/api/server-report.js';
-import type { StatusReport, DiskReport } from '../../monitoring/api/status-report.js';
-import { backlogText } from '../../monitoring/api/targets-text.js';
-import type { BackupReport, MirrorReport } from '../../backup/backup-report.js';
+import type { HealResult } from '../../engine/durability/repair/heal.js';
+import type { ClassReport, Survival } from '../../admin/monitoring/api/class-report.js';
+import { progressText, spanText, transferText } from '../../admin/monitoring/api/copies-text.js';
+import type { UploadsSummary } from '../../admin/monitoring/api/server-report.js';
+import type { StatusReport, DiskReport } from '../../admin/monitoring/api/status-report.js';
+import { backlogText } from '../../admin/monitoring/api/targets-text.js';
+import type { BackupReport, MirrorReport } from '../../copies/backup/backup-report.js';
 import { activePeriods, type Schedule } from '../../pool/jobs/snapshot-schedule.js';
 import type { Output, Labelled } from '../shared/output.js';
 import { formatSize, formatTime, formatSince, present } from '../shared/values.js';

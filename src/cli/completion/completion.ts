@@ -1,8 +1,8 @@
 /** `ostraka completion`: prints the completion script for a shell, or the pool names that such a script asks for. */
 import type { Command } from 'commander';
 import { orElse, refuse } from '../../base/errors.js';
-import { foldersOf, type Folders } from '../../config/folders.js';
-import { definedPools } from '../../config/pool-definition.js';
+import { foldersOf, type Folders } from '../../pool/config/folders.js';
+import { definedPools } from '../../pool/config/pool-definition.js';
 import { type Declared, command } from '../shared/command.js';
 import { completionScript, SHELLS } from './scripts.js';
 

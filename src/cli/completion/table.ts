@@ -16,8 +16,8 @@
  *   :commas                      the word is a list, and its last item is completed
  */
 import type { Argument, Command, Option } from 'commander';
-import { mountOptionNames } from '../../config/mount-options.js';
-import { settingKeys } from '../../config/settings.js';
+import { mountOptionNames } from '../../pool/config/mount-options.js';
+import { settingKeys } from '../../pool/config/settings.js';
 import { BINDINGS } from '../../frontend/api/mount.js';
 
 export type CompletionTable = ReadonlyMap<string, readonly string[]>;

@@ -2,12 +2,12 @@
 import { OperatingError } from '../../base/errors.js';
 import { awaitEtcd, connectEtcd } from '../../cluster/etcd/connect.js';
 import { WitnessClient } from '../../cluster/etcd/witness-client.js';
-import { withDirectory } from '../../disk/identity/disk-opener.js';
-import { readSuperblock } from '../../disk/identity/superblock-file.js';
-import type { Superblock } from '../../disk/identity/superblock.js';
-import { objectOpener } from '../../disk/object/object-opener.js';
-import type { ClusterSettings } from '../../config/cluster-settings.js';
-import { serviceManagerOf } from '../../process/service-manager.js';
+import { withDirectory } from '../../data/disk/identity/disk-opener.js';
+import { readSuperblock } from '../../data/disk/identity/superblock-file.js';
+import type { Superblock } from '../../data/disk/identity/superblock.js';
+import { objectOpener } from '../../data/disk/object/object-opener.js';
+import type { ClusterSettings } from '../../pool/config/cluster-settings.js';
+import { serviceManagerOf } from '../../pool/process/service-manager.js';
 
 const START_EXTENSION_MS = 60_000;
 

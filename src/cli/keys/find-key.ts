@@ -9,10 +9,10 @@ import { newestAuthentic } from '../../base/crypto/key-slots.js';
 import type { PoolKeys } from '../../base/crypto/pool-keys.js';
 import type { Secret } from '../../base/crypto/secret.js';
 import { asOperatingError, isErrno, OperatingError } from '../../base/errors.js';
-import type { PoolDefinition } from '../../config/pool-definition.js';
-import { KEY_NAME, takeKeyDescriptor } from '../../process/key-descriptor.js';
-import { serviceManagerOf } from '../../process/service-manager.js';
-import { storedDescriptor } from '../../process/takeover.js';
+import type { PoolDefinition } from '../../pool/config/pool-definition.js';
+import { KEY_NAME, takeKeyDescriptor } from '../../pool/process/key-descriptor.js';
+import { serviceManagerOf } from '../../pool/process/service-manager.js';
+import { storedDescriptor } from '../../pool/process/takeover.js';
 import { type KeyContext, credentialName } from './key-context.js';
 import { askPassphrase, isTyped, readKeyFile, readSecretFile } from './read-secret.js';
 

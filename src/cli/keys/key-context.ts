@@ -1,7 +1,7 @@
 /** The part of a command's context that concerns the keys of encrypted pools. */
 import type { KeySlot } from '../../base/crypto/key-slot-format.js';
 import type { PoolKeys } from '../../base/crypto/pool-keys.js';
-import type { Folders } from '../../config/folders.js';
+import type { Folders } from '../../pool/config/folders.js';
 
 export interface KeyContext {
   readonly folders: Folders;

@@ -9,7 +9,7 @@ import { asOperatingError, ignoreFailure, OperatingError, orElse, refuse } from 
 import { MiB } from '../../base/limits.js';
 import { nativeIo } from '../../base/native/native-io.js';
 import { shellWord } from '../../base/printable.js';
-import type { PoolDefinition } from '../../config/pool-definition.js';
+import type { PoolDefinition } from '../../pool/config/pool-definition.js';
 import type { KeyContext } from './key-context.js';
 
 /** The name of a key file that means standard input. */

@@ -3,7 +3,7 @@ import { join } from 'node:path';
 import type { PoolKeys } from '../../base/crypto/pool-keys.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import { exists } from '../../base/owned-files.js';
-import { readDefinition, type PoolDefinition } from '../../config/pool-definition.js';
+import { readDefinition, type PoolDefinition } from '../../pool/config/pool-definition.js';
 import { type KeyContext, credentialName } from './key-context.js';
 
 async function hasCredential(pool: string): Promise<boolean> {
@@ -27,7 +27,7 @@ export async function unlockPool(context: KeyContext, definition: PoolDefinition
 export async function unlockToOpen(context: KeyContext, definition: PoolDefinition): Promise<PoolKeys | undefined> {
   const { cluster } = definition;
   if (cluster === undefined) return unlockPool(context, definition);
-  const { partitionKeys } = await import('../../node/partition/partition-keys.js');
+  const { partitionKeys } = await import('../../cluster/node/partition/partition-keys.js');
   return partitionKeys(await unlockPool(context, await readDefinition(context.folders, cluster.name)), cluster.partition);
 }
 

@@ -3,11 +3,11 @@ import { systemClock, systemRandom } from '../../base/async/clock.js';
 import { cipherFor } from '../../base/crypto/message-cipher.js';
 import { asOperatingError, ignoreFailure, type OperatingError } from '../../base/errors.js';
 import { exists } from '../../base/owned-files.js';
-import { AdminLog, beginAdminAction, type Failure } from '../../monitoring/audit/admin-log.js';
-import type { Result } from '../../monitoring/audit/line.js';
-import { poolPaths } from '../../config/folders.js';
-import { definitionPath, isPoolName, readDefinition } from '../../config/pool-definition.js';
-import { ownCaller } from '../../monitoring/audit/caller.js';
+import { AdminLog, beginAdminAction, type Failure } from '../../admin/monitoring/audit/admin-log.js';
+import type { Result } from '../../admin/monitoring/audit/line.js';
+import { poolPaths } from '../../pool/config/folders.js';
+import { definitionPath, isPoolName, readDefinition } from '../../pool/config/pool-definition.js';
+import { ownCaller } from '../../admin/monitoring/audit/caller.js';
 import type { Context } from './context.js';
 
 type Details = Readonly<Record<string, unknown>>;

@@ -1,7 +1,7 @@
 /** Turns the declaration of a command into a part of commander's tree, and gives the command what it needs when it runs. */
 import { Argument, Option, type Command } from 'commander';
 import type { Requester } from '../../admin/operations.js';
-import { foldersOfPool } from '../../config/state-on-disks.js';
+import { foldersOfPool } from '../../pool/config/state-on-disks.js';
 import type { Context } from './context.js';
 import type { Takes, Given, Parameter, Span } from './parameters.js';
 import { type Asked, firstPartition, reachOf, runInPartitions, scopedClient } from './partitions.js';

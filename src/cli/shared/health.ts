@@ -2,9 +2,9 @@
 import { requestStatus, poolStatus } from '../../admin/client/pool-status.js';
 import type { Client } from '../../admin/operations.js';
 import { asOperatingError, isErrno } from '../../base/errors.js';
-import { partitionNames } from '../../config/partition-name.js';
-import { definedPools, readDefinition } from '../../config/pool-definition.js';
-import type { PoolHealth, StatusReport } from '../../monitoring/api/status-report.js';
+import { partitionNames } from '../../pool/config/partition-name.js';
+import { definedPools, readDefinition } from '../../pool/config/pool-definition.js';
+import type { PoolHealth, StatusReport } from '../../admin/monitoring/api/status-report.js';
 import type { Context } from './context.js';
 import { exitCodeOf } from './exit-codes.js';
 import type { Output } from './output.js';

@@ -5,7 +5,7 @@
 import { Buffer } from 'node:buffer';
 import { OperatingError, refuse } from '../../base/errors.js';
 import { decodeName, printable, printableJson } from '../../base/printable.js';
-import { withSnakeCase } from '../../monitoring/api/json.js';
+import { withSnakeCase } from '../../admin/monitoring/api/json.js';
 import { progressView, type Progress, type ProgressView } from './progress.js';
 import { tableLines } from './table.js';
 import { coloursFor, columnsOf, render, wrapWords, type Colours, type TextSink } from './terminal.js';

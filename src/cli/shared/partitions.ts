@@ -4,8 +4,8 @@
  */
 import type { Client } from '../../admin/operations.js';
 import { asOperatingError, crashOnBug, ignoreFailure, type OperatingError, refuse } from '../../base/errors.js';
-import { partitionName, partitionNames } from '../../config/partition-name.js';
-import { findDefinition, isPoolName } from '../../config/pool-definition.js';
+import { partitionName, partitionNames } from '../../pool/config/partition-name.js';
+import { findDefinition, isPoolName } from '../../pool/config/pool-definition.js';
 import type { Context } from './context.js';
 import { exitCodeOf, exitCodes } from './exit-codes.js';
 import type { Output } from './output.js';

@@ -8,7 +8,7 @@ import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import { ignoreFailure, OperatingError } from '../../base/errors.js';
 import { exists } from '../../base/owned-files.js';
-import type { Folders } from '../../config/folders.js';
+import type { Folders } from '../../pool/config/folders.js';
 import {
   definedPools,
   definitionPath,
@@ -16,9 +16,9 @@ import {
   isPoolName,
   readDefinition,
   type PoolDefinition,
-} from '../../config/pool-definition.js';
-import { isStoreAddress } from '../../disk/identity/disk-opener.js';
-import { resolvePlace } from '../../disk/places.js';
+} from '../../pool/config/pool-definition.js';
+import { isStoreAddress } from '../../data/disk/identity/disk-opener.js';
+import { resolvePlace } from '../../data/disk/places.js';
 import { mountTable, type MountEntry } from '../../frontend/fuse/mount-table.js';
 import { MOUNT_TYPE } from '../../frontend/fuse/stale-mount.js';
 import { isSamePlace } from '../../pool/members/store-disks.js';

@@ -3,7 +3,7 @@ import { systemClock } from '../../base/async/clock.js';
 import { DAY_SECONDS } from '../../base/limits.js';
 import { formatMoment } from '../../base/values/moment.js';
 import { formatBytes, formatDuration } from '../../base/values/readable.js';
-import { toMs } from '../../namespace/api/locks.js';
+import { toMs } from '../../engine/namespace/api/locks.js';
 
 export const nowSeconds = (): number => systemClock.now().seconds;
 export const nowMs = (): number => toMs(systemClock.now());

@@ -9,10 +9,10 @@ import { ControlClient, reachDaemon } from '../../admin/socket/control-client.js
 import { must } from '../../base/assert.js';
 import { systemClock } from '../../base/async/clock.js';
 import { asOperatingError, isErrno, OperatingError } from '../../base/errors.js';
-import { nodeNotRunning } from '../../config/cluster-settings.js';
-import { poolPaths, type Folders } from '../../config/folders.js';
-import { readDefinition, type PoolDefinition } from '../../config/pool-definition.js';
-import { launchDaemon, type Launched } from '../../process/launch.js';
+import { nodeNotRunning } from '../../pool/config/cluster-settings.js';
+import { poolPaths, type Folders } from '../../pool/config/folders.js';
+import { readDefinition, type PoolDefinition } from '../../pool/config/pool-definition.js';
+import { launchDaemon, type Launched } from '../../pool/process/launch.js';
 import { unlockToOpen } from '../keys/unlock-pool.js';
 import type { Context } from './context.js';
 import type { Output } from './output.js';

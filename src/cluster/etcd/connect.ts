@@ -6,7 +6,7 @@ import { repeatEvery } from '../../base/async/repeat-every.js';
 import { asOperatingError, ignoreFailure, isErrno, orElse, refuse } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import { printable } from '../../base/printable.js';
-import { timeoutFactor, type EtcdSettings } from '../../config/etcd-settings.js';
+import { timeoutFactor, type EtcdSettings } from '../../pool/config/etcd-settings.js';
 import type { KeyValueStore } from '../api/key-value.js';
 import { clusterPrefix, CONFIG_KEY } from '../api/keys.js';
 import { ETCD_MEMBERS_REREAD_MS } from '../limits.js';

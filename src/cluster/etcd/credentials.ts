@@ -7,7 +7,7 @@ import type { Clock } from '../../base/async/clock.js';
 import { validityOf } from '../../base/crypto/authorities.js';
 import { asOperatingError, OperatingError, refuse } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
-import type { EtcdSettings } from '../../config/etcd-settings.js';
+import type { EtcdSettings } from '../../pool/config/etcd-settings.js';
 import { ETCD_REREAD_MS } from '../limits.js';
 
 export interface Access {

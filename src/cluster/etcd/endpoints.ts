@@ -11,7 +11,7 @@ import { ClusterError } from '../../frontend/s3/api/partition.js';
 import { ETCD_GRACE_MS, ETCD_RETRY_PAUSE_MS, ETCD_SUSPECT_MS, ETCD_UNREACHABLE_MS, ETCD_WATCH_PROBE_MS } from '../limits.js';
 import type { Endpoint } from './endpoint.js';
 import { etcdFailure, NO_MAJORITY, type EtcdFailure } from './etcd-errors.js';
-import { ETCD_CALL_MS } from '../../config/limits.js';
+import { ETCD_CALL_MS } from '../../pool/config/limits.js';
 
 export class Endpoints {
   all: readonly Endpoint[];

@@ -1,11 +1,11 @@
 /** Changes and maintains the members of an etcd, with etcd's own API. */
 import { isErrno, orElse } from '../../base/errors.js';
-import type { EtcdSettings } from '../../config/etcd-settings.js';
+import type { EtcdSettings } from '../../pool/config/etcd-settings.js';
 import { ETCD_DEFRAGMENT_MS, ETCD_PROBE_MS } from '../limits.js';
 import { openEndpoints } from './connect.js';
 import type { Endpoint } from './endpoint.js';
 import type { Member, Method } from './messages.js';
-import { ETCD_CALL_MS } from '../../config/limits.js';
+import { ETCD_CALL_MS } from '../../pool/config/limits.js';
 
 export type { Member };
 

@@ -20,7 +20,7 @@ import type { Endpoints } from './endpoints.js';
 import { etcdFailure } from './etcd-errors.js';
 import type { KeyValue, Method, Responses } from './messages.js';
 import { readPlainly, type Read, type ReadRange } from './plain-reads.js';
-import { ETCD_CALL_MS } from '../../config/limits.js';
+import { ETCD_CALL_MS } from '../../pool/config/limits.js';
 
 /** etcd loses a request that it forwarded to a leader that then failed. Each further attempt waits longer, in case etcd is merely slow. */
 const attemptMs = (earlier: number): number => ETCD_ATTEMPT_MS * (earlier + 1);

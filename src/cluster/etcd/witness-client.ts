@@ -1,7 +1,7 @@
 /** An object store in a range of etcd keys. It holds the files of a partition's witness, and only the partition's leader changes it. */
 import { Buffer } from 'node:buffer';
 import { isErrno, OperatingError } from '../../base/errors.js';
-import type { ListedObject, ListedPage, ListOptions, ObjectClient } from '../../disk/object/object-client.js';
+import type { ListedObject, ListedPage, ListOptions, ObjectClient } from '../../data/disk/object/object-client.js';
 import { prefixEnd, type Condition, type KeyValueStore, type Operation, type Outcome } from '../api/key-value.js';
 import { witnessPrefix } from '../api/keys.js';
 

@@ -9,7 +9,7 @@ import { InFlight } from '../../base/async/in-flight.js';
 import { asOperatingError, ignoreFailure, refuse } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import type { Describe } from '../../frontend/api/mount.js';
-import type { Namespace } from '../../namespace/api/namespace.js';
+import type { Namespace } from '../../engine/namespace/api/namespace.js';
 import { CompatibleStream } from '../peers/older-framing.js';
 import { listenLocally } from '../peers/wire.js';
 import { FILE_CALLS_MAX, FILE_MESSAGE_BYTES_MAX } from './limits.js';

@@ -8,8 +8,8 @@ import { ignoreFailure, refuse } from '../../base/errors.js';
 import { FUSE_IO_BYTES_MAX } from '../../base/limits.js';
 import { nativeIo } from '../../base/native/native-io.js';
 import type { Describe } from '../../frontend/api/mount.js';
-import { opensForWrite, truncatesOnOpen } from '../../namespace/api/modes.js';
-import type { Attributes, Caller, DirectoryEntry, Handle, Ino, Namespace } from '../../namespace/api/namespace.js';
+import { opensForWrite, truncatesOnOpen } from '../../engine/namespace/api/modes.js';
+import type { Attributes, Caller, DirectoryEntry, Handle, Ino, Namespace } from '../../engine/namespace/api/namespace.js';
 import { LISTED_ENTRIES_MAX, OPEN_FILES_MAX } from './limits.js';
 import type { ChangingCalls, RepeatableCalls, SentCaller } from './protocol.js';
 

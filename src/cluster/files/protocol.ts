@@ -1,8 +1,8 @@
 /** The calls that a mount makes to its partition's leader. README.md describes the design. */
 import type { Buffer } from 'node:buffer';
 import type { ErrnoName } from '../../base/errors.js';
-import type { AllocateMode, AttributeChange, Attributes, Caller, DirectoryEntry } from '../../namespace/api/namespace.js';
-import type { FileSystemStatus, Handle, Ino, OpenPlace, RenameFlags } from '../../namespace/api/namespace.js';
+import type { AllocateMode, AttributeChange, Attributes, Caller, DirectoryEntry } from '../../engine/namespace/api/namespace.js';
+import type { FileSystemStatus, Handle, Ino, OpenPlace, RenameFlags } from '../../engine/namespace/api/namespace.js';
 
 export const FILES_SERVICE = 'files';
 export const FILES_VERSION = 1;

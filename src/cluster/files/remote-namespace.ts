@@ -7,9 +7,9 @@
 import type { Buffer } from 'node:buffer';
 import { must } from '../../base/assert.js';
 import { isErrno, OperatingError } from '../../base/errors.js';
-import { createsExclusively, opensForWrite } from '../../namespace/api/modes.js';
-import type { AllocateMode, AttributeChange, Attributes, Caller, DirectoryEntry } from '../../namespace/api/namespace.js';
-import type { FileSystemStatus, Handle, Ino, Namespace, OpenPlace, RenameFlags } from '../../namespace/api/namespace.js';
+import { createsExclusively, opensForWrite } from '../../engine/namespace/api/modes.js';
+import type { AllocateMode, AttributeChange, Attributes, Caller, DirectoryEntry } from '../../engine/namespace/api/namespace.js';
+import type { FileSystemStatus, Handle, Ino, Namespace, OpenPlace, RenameFlags } from '../../engine/namespace/api/namespace.js';
 import { encodeCall, type LeaderLink, type Session } from './leader-link.js';
 import type { Answer, ChangingCalls, FileCalls, RepeatableCalls, SentCaller } from './protocol.js';
 

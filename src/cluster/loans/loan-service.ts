@@ -1,13 +1,13 @@
 /** Connects the loans of a partition with those of the others, through the peer service `loans`. It also carries their parity. */
 import { asOperatingError, refuse } from '../../base/errors.js';
 import type { Code } from '../../base/values/code.js';
-import type { LoanService, OtherStores } from '../../namespace/api/loans.js';
+import type { LoanService, OtherStores } from '../../engine/namespace/api/loans.js';
 import { Caller, serveCalls, type CallServer } from '../partitions/calls.js';
 import { type ParityService, spreadParity } from '../partitions/shared-parity.js';
 import type { Peers } from '../peers/peers.js';
 import { partitionsOf } from '../registry/registry.js';
 import type { Leadership } from '../api/leadership.js';
-import { proveLoss, type LostFileOptions } from '../../durability/recover/lost-file.js';
+import { proveLoss, type LostFileOptions } from '../../engine/durability/recover/lost-file.js';
 
 const LOAN_SERVICE = 'loans';
 

@@ -3,8 +3,8 @@
  * continue needs the checkpoint: it is missing, behind the trimmed part, or has entries that its leader never made durable.
  */
 import { isErrno, OperatingError } from '../../base/errors.js';
-import { compareAdvance, ownPoint, samePoint } from '../../quorum/api/point.js';
-import { followsPoint } from '../../quorum/format/record.js';
+import { compareAdvance, ownPoint, samePoint } from '../../metadata/quorum/api/point.js';
+import { followsPoint } from '../../metadata/quorum/format/record.js';
 import type { StoredValue } from '../api/key-value.js';
 import { positionOf, readCheckpoint } from './checkpoint-record.js';
 import { decodeBatch, logPoint, nextLimit, storedPoint, type LogState } from './layout.js';

@@ -2,7 +2,7 @@
 import { Buffer } from 'node:buffer';
 import { asOperatingError, ignoreFailure, isErrno, OperatingError } from '../../base/errors.js';
 import { checksum, CHECKSUM_BYTES, sameBytes } from '../../base/native/checksums.js';
-import type { ListedPage, ObjectClient } from '../../disk/object/object-client.js';
+import type { ListedPage, ObjectClient } from '../../data/disk/object/object-client.js';
 import { decodeRecord, encodeRecord } from '../registry/records.js';
 import { manifestSchema, type Manifest } from './layout.js';
 import { CHECKPOINT_PART_BYTES } from './limits.js';

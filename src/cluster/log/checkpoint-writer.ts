@@ -1,7 +1,7 @@
 /** Chooses the stores for a run of a checkpoint, and writes the run to them. */
 import { asOperatingError, ignoreFailure, type OperatingError } from '../../base/errors.js';
-import type { Member, Membership } from '../../disk/identity/membership.js';
-import type { ObjectClient } from '../../disk/object/object-client.js';
+import type { Member, Membership } from '../../data/disk/identity/membership.js';
+import type { ObjectClient } from '../../data/disk/object/object-client.js';
 import { deleteRun, partsOf, writeManifest, writePart } from './checkpoint-objects.js';
 import type { Run } from './layout.js';
 import { checkSignal, exportRun, type RunAccess, type RunContent } from './run-rows.js';

@@ -2,7 +2,7 @@
 import { Deferred } from '../../base/async/waiting.js';
 import { limitWait, type Clock } from '../../base/async/clock.js';
 import { asOperatingError, isErrno, OperatingError } from '../../base/errors.js';
-import type { ObjectClient } from '../../disk/object/object-client.js';
+import type { ObjectClient } from '../../data/disk/object/object-client.js';
 import type { Leadership } from '../api/leadership.js';
 import { withStore, type ConnectStore } from './checkpoint-objects.js';
 import { CONFIRMATION_MS_MAX, STORE_GRACE_MS } from './limits.js';

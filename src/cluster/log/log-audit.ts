@@ -1,9 +1,9 @@
 /** Verifies a partition's index for scrub and check: the working replica, the log in etcd, and every copy of the checkpoints. */
 import { asOperatingError, isErrno, OperatingError } from '../../base/errors.js';
-import { afterRepair, failureOf, outcomeOf, type AuditedPart, type AuditOptions } from '../../quorum/api/audit.js';
-import { originPoint, ownPoint } from '../../quorum/api/point.js';
-import type { Pause } from '../../quorum/api/state-machine.js';
-import { followsPoint } from '../../quorum/format/record.js';
+import { afterRepair, failureOf, outcomeOf, type AuditedPart, type AuditOptions } from '../../metadata/quorum/api/audit.js';
+import { originPoint, ownPoint } from '../../metadata/quorum/api/point.js';
+import type { Pause } from '../../metadata/quorum/api/state-machine.js';
+import { followsPoint } from '../../metadata/quorum/format/record.js';
 import { readManifest, readPart, withStore } from './checkpoint-objects.js';
 import { hasRun, incompleteError, isComplete, keptRuns, positionOf, readCheckpoint } from './checkpoint-record.js';
 import type { Checkpointer, CheckpointerOptions } from './checkpointer.js';

@@ -1,6 +1,6 @@
 /** Names and reads the high-water marks in a store. The key of a mark holds a point of the log that was durable in etcd. */
 import { asOperatingError } from '../../base/errors.js';
-import type { ObjectClient } from '../../disk/object/object-client.js';
+import type { ObjectClient } from '../../data/disk/object/object-client.js';
 import { listRuns, listPages, readManifest } from './checkpoint-objects.js';
 import type { StoredPoint } from './layout.js';
 

@@ -6,7 +6,7 @@ import { PoolKeys } from '../../base/crypto/pool-keys.js';
 import { isSplit, layoutSchema, ownerOf, type Layout } from '../../base/data/bucket-layout.js';
 import { asOperatingError, isErrno } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
-import { toBytes } from '../../objects/keys.js';
+import { toBytes } from '../../engine/objects/keys.js';
 import type { ClusterView } from '../api/cluster-view.js';
 import { prefixEnd, type KeyValueStore, type StoredValue } from '../api/key-value.js';
 import { BUCKETS_PREFIX } from '../api/keys.js';

@@ -4,7 +4,7 @@ import { deserialize, serialize } from 'node:v8';
 import { InFlight } from '../../base/async/in-flight.js';
 import { Semaphore } from '../../base/async/semaphore.js';
 import { asOperatingError, ignoreFailure, OperatingError, type ErrnoName } from '../../base/errors.js';
-import { ObjectError } from '../../namespace/api/object-store.js';
+import { ObjectError } from '../../engine/namespace/api/object-store.js';
 import { Hold, unreachable } from '../peers/hold.js';
 import { CompatibleStream } from '../peers/older-framing.js';
 import type { Peers } from '../peers/peers.js';

@@ -7,7 +7,7 @@ import type { Semaphore } from '../../base/async/semaphore.js';
 import { ignoreFailure } from '../../base/errors.js';
 import { MiB } from '../../base/limits.js';
 import type { SourceStore } from '../../frontend/s3/api/partition.js';
-import { ObjectError, type Bucket, type ObjectInfo, type ObjectReader, type ObjectStore } from '../../namespace/api/object-store.js';
+import { ObjectError, type Bucket, type ObjectInfo, type ObjectReader, type ObjectStore } from '../../engine/namespace/api/object-store.js';
 import { COPY_RANGE_BYTES } from './limits.js';
 
 /** A smaller object arrives with its description, and so cannot change in between. */

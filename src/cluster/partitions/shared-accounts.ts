@@ -4,8 +4,8 @@
  */
 import { Mutex } from '../../base/async/mutex.js';
 import { ignoreFailure, OperatingError } from '../../base/errors.js';
-import type { AccountStore } from '../../objects/accounts/account-store.js';
-import type { Tables } from '../../objects/accounts/account-tables.js';
+import type { AccountStore } from '../../engine/objects/accounts/account-store.js';
+import type { Tables } from '../../engine/objects/accounts/account-tables.js';
 import { partitionPrefix } from '../api/keys.js';
 import type { Leadership } from '../api/leadership.js';
 import type { AccountNotices } from '../registry/account-notices.js';

@@ -5,9 +5,9 @@
 import type { Cancel, Clock } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
 import { ignoreFailure } from '../../base/errors.js';
-import type { OwnerId } from '../../index/schema/quota-row.js';
-import type { OwnerQuotas } from '../../namespace/transactions/owner-quotas.js';
-import type { Usage } from '../../namespace/transactions/quotas.js';
+import type { OwnerId } from '../../metadata/index/schema/quota-row.js';
+import type { OwnerQuotas } from '../../engine/namespace/transactions/owner-quotas.js';
+import type { Usage } from '../../engine/namespace/transactions/quotas.js';
 import { USAGE_CALLS_PER_POLL, USAGE_POLL_MS } from './limits.js';
 
 export type PartitionUsage = ReadonlyMap<OwnerId, Usage>;

@@ -5,11 +5,11 @@ import { membersOf, ownerOf, type Layout } from '../../base/data/bucket-layout.j
 import { ignoreFailure, refuse, type OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import type { Task } from '../../base/tasks/task.js';
-import type { Bucket, ObjectStore, UploadTotals } from '../../namespace/api/object-store.js';
-import type { MovedBuckets } from '../../namespace/api/snapshots.js';
-import { keyBytes, toBytes } from '../../objects/keys.js';
-import { BucketCopies } from '../../partitioning/ranges/bucket-copies.js';
-import type { RangeParts } from '../../partitioning/ranges/parts.js';
+import type { Bucket, ObjectStore, UploadTotals } from '../../engine/namespace/api/object-store.js';
+import type { MovedBuckets } from '../../engine/namespace/api/snapshots.js';
+import { keyBytes, toBytes } from '../../engine/objects/keys.js';
+import { BucketCopies } from '../../engine/partitioning/ranges/bucket-copies.js';
+import type { RangeParts } from '../../engine/partitioning/ranges/parts.js';
 import type { Leadership } from '../api/leadership.js';
 import type { BucketMap } from '../partitions/bucket-map.js';
 import { keyCalls } from './key-server.js';

@@ -8,10 +8,10 @@
  */
 import { holds, intersection, overlaps, reassigned, type KeySpan, type Layout, type OwnedSpan } from '../../base/data/bucket-layout.js';
 import { isErrno, refuse } from '../../base/errors.js';
-import type { OptionalFeature } from '../../disk/identity/features.js';
-import { extentsIn } from '../../partitioning/ranges/records.js';
-import { SpanReader } from '../../partitioning/ranges/span-reader.js';
-import { SpanRows } from '../../partitioning/ranges/span-rows.js';
+import type { OptionalFeature } from '../../data/disk/identity/features.js';
+import { extentsIn } from '../../engine/partitioning/ranges/records.js';
+import { SpanReader } from '../../engine/partitioning/ranges/span-reader.js';
+import { SpanRows } from '../../engine/partitioning/ranges/span-rows.js';
 import { OUTBOX_WAIT_MS } from './limits.js';
 import { localBucket, waitFor, type RangeContext, type Transfer } from './protocol.js';
 

@@ -2,8 +2,8 @@
 import { intersection, isSplit, rangeOf, type OwnedSpan } from '../../base/data/bucket-layout.js';
 import { backoffMs } from '../../base/tasks/backoff.js';
 import { Misdirected } from '../../frontend/s3/api/partition.js';
-import { ObjectError, type Bucket, type ListOptions } from '../../namespace/api/object-store.js';
-import { toBytes } from '../../objects/keys.js';
+import { ObjectError, type Bucket, type ListOptions } from '../../engine/namespace/api/object-store.js';
+import { toBytes } from '../../engine/objects/keys.js';
 import { KEY_WAIT_MS, BACKOFF } from './limits.js';
 import type { ListRange } from './listings.js';
 import type { RangeContext } from './protocol.js';

@@ -1,8 +1,8 @@
 /** Answers the calls of other partitions for this one's keys. */
 import { refuse } from '../../base/errors.js';
 import { withCondition } from '../../frontend/s3/calls/condition.js';
-import { ObjectError, type Bucket, type Draft } from '../../namespace/api/object-store.js';
-import { receiveDraft } from '../../partitioning/ranges/moved-drafts.js';
+import { ObjectError, type Bucket, type Draft } from '../../engine/namespace/api/object-store.js';
+import { receiveDraft } from '../../engine/partitioning/ranges/moved-drafts.js';
 import { sourceMethods } from '../partitions/remote-source.js';
 import { RemoteListeners } from './listeners.js';
 import { localBucket, type KeyCalls, type OnBucket, type RangeContext, type SentDraft } from './protocol.js';

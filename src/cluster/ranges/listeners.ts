@@ -3,8 +3,8 @@ import type { Cancel } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
 import { membersOf } from '../../base/data/bucket-layout.js';
 import { ignoreFailure, refuse } from '../../base/errors.js';
-import type { Bucket } from '../../namespace/api/object-store.js';
-import type { EventRow, Outbox } from '../../namespace/api/outbox.js';
+import type { Bucket } from '../../engine/namespace/api/object-store.js';
+import type { EventRow, Outbox } from '../../engine/namespace/api/outbox.js';
 import { LISTEN_EVENTS_MAX, LISTEN_IDLE_MS, LISTEN_POLL_MS } from './limits.js';
 import type { RangeContext } from './protocol.js';
 

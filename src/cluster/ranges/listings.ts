@@ -1,8 +1,8 @@
 /** Builds one page of a listing from the ranges of a bucket. Each key is asked of its owner once, so none appears twice or is skipped. */
 import type { KeySpan } from '../../base/data/bucket-layout.js';
-import type * as api from '../../namespace/api/object-store.js';
-import { pastPrefix, toBytes } from '../../objects/keys.js';
-import { inBytes } from '../../objects/listing.js';
+import type * as api from '../../engine/namespace/api/object-store.js';
+import { pastPrefix, toBytes } from '../../engine/objects/keys.js';
+import { inBytes } from '../../engine/objects/listing.js';
 
 /** Lists the keys of `span` up to the end of the range in which it begins, and returns that end. */
 export type ListRange<Options, Page> = (options: Options, span: KeySpan) => Promise<{ readonly page: Page; readonly end: string }>;

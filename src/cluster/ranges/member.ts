@@ -1,13 +1,13 @@
 /** What any partition does for a split bucket: it follows the primary's settings, receives keys, and deletes those that it does not own. */
 import { gapsOf, isSplit, membersOf, wholeLayout } from '../../base/data/bucket-layout.js';
 import { refuse } from '../../base/errors.js';
-import { undecidedEpoch } from '../../durability/space/older-index.js';
-import { toMs } from '../../namespace/api/locks.js';
-import { backupsOf, mayBeRetained } from '../../partitioning/ranges/bucket-backups.js';
-import { removeSpan } from '../../partitioning/ranges/span-removal.js';
-import { SpanRows } from '../../partitioning/ranges/span-rows.js';
-import { SpanWriter } from '../../partitioning/ranges/span-writer.js';
-import { NOTHING, usageOf, type Usage } from '../../namespace/transactions/quotas.js';
+import { undecidedEpoch } from '../../engine/durability/space/older-index.js';
+import { toMs } from '../../engine/namespace/api/locks.js';
+import { backupsOf, mayBeRetained } from '../../engine/partitioning/ranges/bucket-backups.js';
+import { removeSpan } from '../../engine/partitioning/ranges/span-removal.js';
+import { SpanRows } from '../../engine/partitioning/ranges/span-rows.js';
+import { SpanWriter } from '../../engine/partitioning/ranges/span-writer.js';
+import { NOTHING, usageOf, type Usage } from '../../engine/namespace/transactions/quotas.js';
 import { BucketLocks } from './bucket-locks.js';
 import { handOver } from './handover.js';
 import type { Entry } from './layouts.js';

@@ -3,11 +3,11 @@ import { isDeepStrictEqual } from 'node:util';
 import { isSplit, rangeOf } from '../../base/data/bucket-layout.js';
 import { isErrno, refuse } from '../../base/errors.js';
 import { backoffMs } from '../../base/tasks/backoff.js';
-import { ACL_ENTRY, type Bucket, type Metadata } from '../../namespace/api/object-store.js';
-import type { MovedBuckets, SavedObject } from '../../namespace/api/snapshots.js';
-import { isKeyAway } from '../../namespace/transactions/split-buckets.js';
-import { toBytes } from '../../objects/keys.js';
-import { draftOf, sendDraft } from '../../partitioning/ranges/moved-drafts.js';
+import { ACL_ENTRY, type Bucket, type Metadata } from '../../engine/namespace/api/object-store.js';
+import type { MovedBuckets, SavedObject } from '../../engine/namespace/api/snapshots.js';
+import { isKeyAway } from '../../engine/namespace/transactions/split-buckets.js';
+import { toBytes } from '../../engine/objects/keys.js';
+import { draftOf, sendDraft } from '../../engine/partitioning/ranges/moved-drafts.js';
 import { BACKOFF, KEY_WAIT_MS } from './limits.js';
 import type { RangeContext } from './protocol.js';
 

@@ -1,7 +1,7 @@
 /** Converts the answers of `RangeCalls` for another partition, which needs the class of an error and has other numbers for storage classes. */
 import { asOperatingError } from '../../base/errors.js';
 import { errorOf, failureOf, type Failure } from '../../frontend/s3/remote/failures.js';
-import type { ClassSet } from '../../namespace/transactions/class-set.js';
+import type { ClassSet } from '../../engine/namespace/transactions/class-set.js';
 import type { RangeCalls } from './protocol.js';
 
 export interface Question {

@@ -1,10 +1,10 @@
-/** The hosts of a cluster that `cluster create` has made, and what each says about itself. src/hosts/README.md describes their use. */
+/** The hosts of a cluster that `cluster create` has made, and what each says about itself. src/cluster/hosts/README.md describes their use. */
 import * as v from 'valibot';
 import type { Clock } from '../../base/async/clock.js';
 import { repeatEvery } from '../../base/async/repeat-every.js';
 import { integer, uuid } from '../../base/data/schemas.js';
 import { ignoreFailure } from '../../base/errors.js';
-import { hostDiskSchema, type HostReport } from '../../monitoring/api/cluster-report.js';
+import { hostDiskSchema, type HostReport } from '../../admin/monitoring/api/cluster-report.js';
 import { prefixEnd, type KeyValueStore } from '../api/key-value.js';
 import { HOST_STATES_PREFIX, HOSTS_KEY } from '../api/keys.js';
 import { HOSTS_REREAD_MS } from '../limits.js';

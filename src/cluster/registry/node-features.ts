@@ -1,7 +1,7 @@
 /** Tells which format features the nodes know. A node that lacks one can no longer follow or lead a partition that has gained it. */
 import { isDeepStrictEqual } from 'node:util';
 import { refuse } from '../../base/errors.js';
-import { OPTIONAL_FEATURES, type OptionalFeature } from '../../disk/identity/features.js';
+import { OPTIONAL_FEATURES, type OptionalFeature } from '../../data/disk/identity/features.js';
 import type { KeyValueStore } from '../api/key-value.js';
 import { NODES_PREFIX } from '../api/keys.js';
 import { REJOIN_SECONDS } from '../limits.js';

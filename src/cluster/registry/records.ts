@@ -7,7 +7,7 @@ import * as v from 'valibot';
 import { integer, uuid } from '../../base/data/schemas.js';
 import { OperatingError } from '../../base/errors.js';
 import type { StoredValue } from '../api/key-value.js';
-import { PARTITIONS_MAX } from '../../config/limits.js';
+import { PARTITIONS_MAX } from '../../pool/config/limits.js';
 
 /** A cluster gets the second version with its first partition in a further etcd, and release 0.2.0 then refuses it. */
 export const CONFIG_VERSION = { oneEtcd: 1, severalEtcds: 2 } as const;

@@ -1,8 +1,8 @@
 /** Builds the report on a cluster from etcd alone. */
-import type { ClusterReport, EtcdReport, HolderReport, NodeReport, PartitionReport } from '../../monitoring/api/cluster-report.js';
+import type { ClusterReport, EtcdReport, HolderReport, NodeReport, PartitionReport } from '../../admin/monitoring/api/cluster-report.js';
 import { FULL_HINT, type KeyValueStore } from '../api/key-value.js';
 import { logEtcdOf } from '../api/log-etcds.js';
-import { partitionName } from '../../config/partition-name.js';
+import { partitionName } from '../../pool/config/partition-name.js';
 import { findHosts, hostReports } from './hosts.js';
 import { partitionsOf, readRegistry, type Registry } from './registry.js';
 import { hasReplica, holdersOf, isUpToDate } from './replica-plan.js';

@@ -2,7 +2,7 @@
 import { Buffer } from 'node:buffer';
 import { SETTINGS_PREFIX } from '../api/keys.js';
 import type { Registry } from './registry.js';
-import type { Scope } from '../../config/cluster-settings.js';
+import type { Scope } from '../../pool/config/cluster-settings.js';
 
 
 const NAME = 'scope';

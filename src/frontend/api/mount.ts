@@ -3,8 +3,8 @@ import type { Clock } from '../../base/async/clock.js';
 import type { Durations } from '../../base/async/histogram.js';
 import type { Traffic } from '../../base/data/traffic.js';
 import type { Log } from '../../base/log.js';
-import type { Ino, Namespace } from '../../namespace/api/namespace.js';
-import type { ObjectChangeFeed } from '../../namespace/api/object-change-feed.js';
+import type { Ino, Namespace } from '../../engine/namespace/api/namespace.js';
+import type { ObjectChangeFeed } from '../../engine/namespace/api/object-change-feed.js';
 
 /** The ways to exchange requests with the kernel: our own channel to /dev/fuse (`fuse/`), or the fuse-native package (`fuse-native/`). */
 export const BINDINGS = ['channel', 'fuse-native'] as const;

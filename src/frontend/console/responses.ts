@@ -1,7 +1,7 @@
 /** Builds the console's responses, other than those with user content. */
 import { Buffer } from 'node:buffer';
 import { asOperatingError, type ErrnoName } from '../../base/errors.js';
-import { MirrorError } from '../../namespace/api/mirror-error.js';
+import { MirrorError } from '../../engine/namespace/api/mirror-error.js';
 import type { S3Response } from '../s3/api/exchange.js';
 import { S3Error } from '../s3/protocol/errors.js';
 import type { ErrorAnswer } from './api/messages.js';

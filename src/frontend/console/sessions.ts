@@ -1,7 +1,7 @@
 /** Keeps the sign-in links and the sessions. README.md explains the three secrets of a session. */
 import type { Clock, Random } from '../../base/async/clock.js';
 import { OperatingError, refuse } from '../../base/errors.js';
-import type { AccountView, Provider } from '../../namespace/api/accounts.js';
+import type { AccountView, Provider } from '../../engine/namespace/api/accounts.js';
 import type { Claims, Identity } from '../s3/api/caller.js';
 import { activeUser } from '../s3/auth/keyring.js';
 import { WEB_TOKEN_CHARS_MAX } from '../s3/sso/limits.js';

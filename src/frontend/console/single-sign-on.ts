@@ -2,7 +2,7 @@
 import * as v from 'valibot';
 import type { Clock, Random } from '../../base/async/clock.js';
 import { refuse } from '../../base/errors.js';
-import type { AccountView, Provider } from '../../namespace/api/accounts.js';
+import type { AccountView, Provider } from '../../engine/namespace/api/accounts.js';
 import type { Claims } from '../s3/api/caller.js';
 import type { S3Response } from '../s3/api/exchange.js';
 import type { SiteRequest } from '../s3/api/site.js';

@@ -1,6 +1,6 @@
 /** The table of open files. The package stores a 31-bit number for each, which this table maps to an inode and a namespace handle. */
 import { must } from '../../base/assert.js';
-import type { Handle, Ino } from '../../namespace/api/namespace.js';
+import type { Handle, Ino } from '../../engine/namespace/api/namespace.js';
 
 const NUMBER_MAX = 2 ** 31 - 1;
 

@@ -2,7 +2,7 @@
 import { Buffer } from 'node:buffer';
 import { OperatingError } from '../../base/errors.js';
 import { SYMLINK_BYTES_MAX } from '../../base/limits.js';
-import type { AttributeChange, Caller, DirectoryEntry, Ino, Namespace } from '../../namespace/api/namespace.js';
+import type { AttributeChange, Caller, DirectoryEntry, Ino, Namespace } from '../../engine/namespace/api/namespace.js';
 import type { Describe } from '../api/mount.js';
 import { FUSE_REQUESTS_MAX } from '../limits.js';
 import type { OpenFiles } from './open-files.js';

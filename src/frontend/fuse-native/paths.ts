@@ -8,7 +8,7 @@
  */
 import { LRUCache } from 'lru-cache';
 import { OperatingError } from '../../base/errors.js';
-import type { Caller, Ino, Namespace } from '../../namespace/api/namespace.js';
+import type { Caller, Ino, Namespace } from '../../engine/namespace/api/namespace.js';
 import { NATIVE_PATHS_MAX } from '../limits.js';
 import { checkedUtf8, nameOf } from './values.js';
 

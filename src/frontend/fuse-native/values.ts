@@ -3,7 +3,7 @@ import { Buffer } from 'node:buffer';
 import type { Time } from '../../base/async/clock.js';
 import { OperatingError } from '../../base/errors.js';
 import { NAME_BYTES_MAX } from '../../base/limits.js';
-import type { Attributes, FileSystemStatus } from '../../namespace/api/namespace.js';
+import type { Attributes, FileSystemStatus } from '../../engine/namespace/api/namespace.js';
 
 const HALF = 2 ** 32;
 const BLOCK_BYTES = 4096;

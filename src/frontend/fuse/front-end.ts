@@ -22,7 +22,7 @@ import type { Clock } from '../../base/async/clock.js';
 import type { Traffic } from '../../base/data/traffic.js';
 import type { Log } from '../../base/log.js';
 import type { FuseChannel } from '../../base/native/native-fuse.js';
-import type { Ino, Namespace } from '../../namespace/api/namespace.js';
+import type { Ino, Namespace } from '../../engine/namespace/api/namespace.js';
 import type { OperationStats, Describe, MountStats } from '../api/mount.js';
 import { FUSE_REQUESTS_MAX, FUSE_WRITE_BYTES_MAX } from '../limits.js';
 import { attributeOperations, xattrOperations } from './operations/attribute-operations.js';

@@ -15,9 +15,9 @@ import type { Traffic } from '../../base/data/traffic.js';
 import { crashOnBug, errnoNumber, ignoreFailure, OperatingError } from '../../base/errors.js';
 import { FUSE_IO_BYTES_MAX, KiB } from '../../base/limits.js';
 import { FuseChannel, fuseMount, fuseUnmount, type FuseChannelCounters } from '../../base/native/native-fuse.js';
-import type { CachedContent } from '../../namespace/files/takeover.js';
-import type { Ino, Namespace } from '../../namespace/api/namespace.js';
-import type { SnapshotStore } from '../../namespace/api/snapshots.js';
+import type { CachedContent } from '../../engine/namespace/files/takeover.js';
+import type { Ino, Namespace } from '../../engine/namespace/api/namespace.js';
+import type { SnapshotStore } from '../../engine/namespace/api/snapshots.js';
 import type { Connection, Mount, MountRequest, MountStats, OperationStats } from '../api/mount.js';
 import {
   FUSE_BATCH_BYTES,

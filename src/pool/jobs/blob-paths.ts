@@ -2,14 +2,14 @@
 import type { Clock } from '../../base/async/clock.js';
 import { DecodeError, attempt } from '../../base/data/bytes.js';
 import type { BlobId } from '../../base/data/ids.js';
-import { filesOfBlobs, type BlobUser } from '../../durability/check/files.js';
-import type { IndexStore } from '../../index/api/index-store.js';
-import { decodeSnapshot, snapshotKey } from '../../index/schema/snapshot-rows.js';
-import { CONTROL_NAME } from '../../namespace/api/namespace.js';
-import { toBytes } from '../../objects/keys.js';
-import { SavedState } from '../../history/snapshots/saved-state.js';
-import { StatePaths } from '../../history/snapshots/state-paths.js';
-import { nameOf } from '../../namespace/transactions/entry-names.js';
+import { filesOfBlobs, type BlobUser } from '../../engine/durability/check/files.js';
+import type { IndexStore } from '../../metadata/index/api/index-store.js';
+import { decodeSnapshot, snapshotKey } from '../../metadata/index/schema/snapshot-rows.js';
+import { CONTROL_NAME } from '../../engine/namespace/api/namespace.js';
+import { toBytes } from '../../engine/objects/keys.js';
+import { SavedState } from '../../engine/history/snapshots/saved-state.js';
+import { StatePaths } from '../../engine/history/snapshots/state-paths.js';
+import { nameOf } from '../../engine/namespace/transactions/entry-names.js';
 import { pathsByInode } from './inode-paths.js';
 
 export interface NamedFile {

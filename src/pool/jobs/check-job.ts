@@ -2,14 +2,14 @@
  * Runs the check of an open pool as a job. The findings stay in memory until the next check, with the paths of the affected files, and the
  * command fetches them a page at a time. Repairs are allowed only while the pool is open without a mount and without services.
  */
-import type { ServiceParts } from '../../durability/jobs/parts.js';
+import type { ServiceParts } from '../../engine/durability/jobs/parts.js';
 import { OperatingError } from '../../base/errors.js';
-import { check, repair, type CheckOptions, type CheckPhase, type CheckReport } from '../../durability/check/check.js';
-import type { Finding, FindingCode } from '../../durability/check/finding.js';
-import type { JobContext, JobKind, JobOptions } from '../../durability/jobs/job.js';
-import type { MetadataAudit } from '../../durability/metadata/metadata-audit.js';
-import type { MetadataReport } from '../../durability/metadata/report.js';
-import type { PoolNamespace } from '../../filesystem/pool-namespace.js';
+import { check, repair, type CheckOptions, type CheckPhase, type CheckReport } from '../../engine/durability/check/check.js';
+import type { Finding, FindingCode } from '../../engine/durability/check/finding.js';
+import type { JobContext, JobKind, JobOptions } from '../../engine/durability/jobs/job.js';
+import type { MetadataAudit } from '../../engine/durability/metadata/metadata-audit.js';
+import type { MetadataReport } from '../../engine/durability/metadata/report.js';
+import type { PoolNamespace } from '../../engine/filesystem/pool-namespace.js';
 import { namedFilesOfBlobs } from './blob-paths.js';
 import { checkMetadata, type CheckedMetadata } from './check-metadata.js';
 import { pathsByInode } from './inode-paths.js';

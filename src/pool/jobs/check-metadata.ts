@@ -1,8 +1,8 @@
 /** The part of a check that concerns the pool's metadata files: runs the audit, and turns what it reports into findings. */
-import type { Finding } from '../../durability/check/finding.js';
-import type { JobContext } from '../../durability/jobs/job.js';
-import type { MetadataAudit } from '../../durability/metadata/metadata-audit.js';
-import { describeItem, reportOf, type MetadataItem, type MetadataReport } from '../../durability/metadata/report.js';
+import type { Finding } from '../../engine/durability/check/finding.js';
+import type { JobContext } from '../../engine/durability/jobs/job.js';
+import type { MetadataAudit } from '../../engine/durability/metadata/metadata-audit.js';
+import { describeItem, reportOf, type MetadataItem, type MetadataReport } from '../../engine/durability/metadata/report.js';
 
 export interface MetadataFinding extends Omit<Finding, 'code'> {
   readonly code: 'metadata';

@@ -1,7 +1,7 @@
 /** Decides when the convert job starts by itself. The background services (services.ts) ask it in each of their rounds. */
 import type { Clock } from '../../base/async/clock.js';
-import type { JobRun } from '../../durability/jobs/progress.js';
-import type { PoolClasses } from '../../rewriting/classes/pool-classes.js';
+import type { JobRun } from '../../engine/durability/jobs/progress.js';
+import type { PoolClasses } from '../../engine/rewriting/classes/pool-classes.js';
 import { CONVERT_CANCELLED_SECONDS, CONVERT_RETRY_SECONDS } from '../limits.js';
 import type { JobRunner } from './jobs.js';
 

@@ -2,14 +2,14 @@
  * Starts the dedup job in idle time, if the setting asks for that and the pool has new data. In a pool that was ever deduplicated, it also
  * counts the saving again when the amount of data has changed.
  */
-import type { ServiceParts } from '../../durability/jobs/parts.js';
+import type { ServiceParts } from '../../engine/durability/jobs/parts.js';
 import { ignoreFailure, refuse } from '../../base/errors.js';
 import type { Task } from '../../base/tasks/task.js';
-import { Pace } from '../../durability/jobs/pace.js';
-import { PACE_SHARE } from '../../durability/limits.js';
-import type { DedupResult } from '../../durability/space/dedup.js';
-import type { PoolNamespace } from '../../filesystem/pool-namespace.js';
-import type { Storage } from '../../storage/api/storage.js';
+import { Pace } from '../../engine/durability/jobs/pace.js';
+import { PACE_SHARE } from '../../engine/durability/limits.js';
+import type { DedupResult } from '../../engine/durability/space/dedup.js';
+import type { PoolNamespace } from '../../engine/filesystem/pool-namespace.js';
+import type { Storage } from '../../data/storage/api/storage.js';
 import { DEDUP_IDLE_MS, DEDUP_OVERDUE_MS, DEDUP_PAUSE_FACTOR, DEDUP_PAUSE_MS } from '../limits.js';
 import type { JobRunner } from './jobs.js';
 

@@ -8,10 +8,10 @@ import type { Clock } from '../../base/async/clock.js';
 import { asOperatingError } from '../../base/errors.js';
 import type { DiskNumber } from '../../base/data/ids.js';
 import type { Log } from '../../base/log.js';
-import { type CodeContent, CodeTally } from '../../durability/survey/code-tally.js';
-import { measureDisks, tallyBorrowed, type BlobTotals, type DiskContent, type Disks } from '../../durability/survey/survey.js';
-import type { IndexStore } from '../../index/api/index-store.js';
-import type { Locations } from '../../namespace/transactions/locations.js';
+import { type CodeContent, CodeTally } from '../../engine/durability/survey/code-tally.js';
+import { measureDisks, tallyBorrowed, type BlobTotals, type DiskContent, type Disks } from '../../engine/durability/survey/survey.js';
+import type { IndexStore } from '../../metadata/index/api/index-store.js';
+import type { Locations } from '../../engine/namespace/transactions/locations.js';
 import { DISK_CONTENTS_AGE_MS, DISK_CONTENTS_SHARE, DISK_CONTENTS_WAIT_MS } from '../limits.js';
 import type { JobRunner } from './jobs.js';
 

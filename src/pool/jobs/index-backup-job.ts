@@ -5,15 +5,15 @@
  */
 import { open, readdir, rm, stat } from 'node:fs/promises';
 import { basename, dirname, isAbsolute, join } from 'node:path';
-import type { ServiceParts } from '../../durability/jobs/parts.js';
+import type { ServiceParts } from '../../engine/durability/jobs/parts.js';
 import type { Clock } from '../../base/async/clock.js';
 import type { MessageCipher } from '../../base/crypto/message-cipher.js';
 import { asOperatingError, ignoreFailure, isErrno, OperatingError, orElse } from '../../base/errors.js';
 import { formatCode } from '../../base/values/code.js';
-import type { Disk } from '../../disk/device/disk.js';
-import { takesWrites, type DiskSet } from '../../disk/disk-set.js';
-import { JobEnded, type JobContext, type JobKind, type JobOptions } from '../../durability/jobs/job.js';
-import { aboutBackup, backupCopies } from '../../durability/recover/index-backup-order.js';
+import type { Disk } from '../../data/disk/device/disk.js';
+import { takesWrites, type DiskSet } from '../../data/disk/disk-set.js';
+import { JobEnded, type JobContext, type JobKind, type JobOptions } from '../../engine/durability/jobs/job.js';
+import { aboutBackup, backupCopies } from '../../engine/durability/recover/index-backup-order.js';
 import {
   backupDate,
   backupName,
@@ -22,14 +22,14 @@ import {
   listBackups,
   readBackup,
   removeBackups,
-} from '../../durability/recover/index-backups.js';
-import { undecidedEpoch } from '../../durability/space/older-index.js';
-import type { ExportAbout } from '../../index/export-format.js';
-import { exportRows } from '../../index/export.js';
-import type { IndexView } from '../../index/api/index-store.js';
-import type { KeptBlobs } from '../../namespace/content/kept-blobs.js';
-import { renameDurably } from '../../config/folders.js';
-import type { Settings } from '../../config/settings.js';
+} from '../../engine/durability/recover/index-backups.js';
+import { undecidedEpoch } from '../../engine/durability/space/older-index.js';
+import type { ExportAbout } from '../../metadata/index/export-format.js';
+import { exportRows } from '../../metadata/index/export.js';
+import type { IndexView } from '../../metadata/index/api/index-store.js';
+import type { KeptBlobs } from '../../engine/namespace/content/kept-blobs.js';
+import { renameDurably } from '../config/folders.js';
+import type { Settings } from '../config/settings.js';
 
 export interface BackupJobsOptions extends Pick<ServiceParts, 'index' | 'diskSet' | 'clock' | 'log'> {
   readonly kept: Pick<KeptBlobs, 'viewForBackup'>;

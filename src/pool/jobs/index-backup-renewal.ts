@@ -5,15 +5,15 @@
  * Kept blobs wait for up to KEPT_BLOBS_MS, so that a busy repacker causes few backups. They are released sooner after a conversion, while a
  * disk is missing or leaving, and when their space is needed.
  */
-import type { ServiceParts } from '../../durability/jobs/parts.js';
-import type { DeadShards } from '../../durability/repair/dead-shards.js';
+import type { ServiceParts } from '../../engine/durability/jobs/parts.js';
+import type { DeadShards } from '../../engine/durability/repair/dead-shards.js';
 import { Mutex } from '../../base/async/mutex.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import type { Task } from '../../base/tasks/task.js';
-import type { Membership } from '../../disk/identity/membership.js';
-import type { IndexStore } from '../../index/api/index-store.js';
-import type { PoolNamespace } from '../../filesystem/pool-namespace.js';
-import type { ExternalLog } from '../../quorum/api/quorum-log.js';
+import type { Membership } from '../../data/disk/identity/membership.js';
+import type { IndexStore } from '../../metadata/index/api/index-store.js';
+import type { PoolNamespace } from '../../engine/filesystem/pool-namespace.js';
+import type { ExternalLog } from '../../metadata/quorum/api/quorum-log.js';
 import {
   KEPT_BLOBS_MS,
   KEPT_FREE_SHARE,

@@ -3,9 +3,9 @@
  * (I14), so users must not be able to take that room (I18).
  */
 import { ignoreFailure } from '../../base/errors.js';
-import type { ServiceParts } from '../../durability/jobs/parts.js';
-import { backupBytes, listBackups } from '../../durability/recover/index-backups.js';
-import type { PoolNamespace } from '../../filesystem/pool-namespace.js';
+import type { ServiceParts } from '../../engine/durability/jobs/parts.js';
+import { backupBytes, listBackups } from '../../engine/durability/recover/index-backups.js';
+import type { PoolNamespace } from '../../engine/filesystem/pool-namespace.js';
 import { BACKUP_BYTES_PER_INODE, BACKUP_GROWTH, BACKUP_SHARE_OF_DATA } from '../limits.js';
 import type { BackupJobs } from './index-backup-job.js';
 

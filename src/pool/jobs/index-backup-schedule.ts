@@ -5,8 +5,8 @@
 import { within } from '../../base/async/waiting.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import type { Supervisor } from '../../base/tasks/supervisor.js';
-import type { ServiceParts } from '../../durability/jobs/parts.js';
-import { tableRange, TABLES } from '../../index/schema/tables.js';
+import type { ServiceParts } from '../../engine/durability/jobs/parts.js';
+import { tableRange, TABLES } from '../../metadata/index/schema/tables.js';
 import { BACKUP_FIRST_MS, BACKUP_POLL_MS, BACKUP_STOP_MS } from '../limits.js';
 import type { BackupJobs } from './index-backup-job.js';
 import type { JobRunner } from './jobs.js';

@@ -4,14 +4,14 @@
  */
 import type { Clock } from '../../base/async/clock.js';
 import { attempt } from '../../base/data/bytes.js';
-import type { IndexStore, Range } from '../../index/api/index-store.js';
-import { KeyReader } from '../../index/kv/keys.js';
-import { pages } from '../../index/kv/pages.js';
-import { decodeDirent } from '../../index/schema/dirent-row.js';
-import { decodeInode, ROOT_INO } from '../../index/schema/inode-row.js';
-import { TABLES, direntRange, inodeKey, tableRange } from '../../index/schema/tables.js';
-import { decodeVersionLink, versionLinkKey } from '../../index/schema/version-rows.js';
-import { versionIdText } from '../../namespace/api/version-ids.js';
+import type { IndexStore, Range } from '../../metadata/index/api/index-store.js';
+import { KeyReader } from '../../metadata/index/kv/keys.js';
+import { pages } from '../../metadata/index/kv/pages.js';
+import { decodeDirent } from '../../metadata/index/schema/dirent-row.js';
+import { decodeInode, ROOT_INO } from '../../metadata/index/schema/inode-row.js';
+import { TABLES, direntRange, inodeKey, tableRange } from '../../metadata/index/schema/tables.js';
+import { decodeVersionLink, versionLinkKey } from '../../metadata/index/schema/version-rows.js';
+import { versionIdText } from '../../engine/namespace/api/version-ids.js';
 
 const PAGE_ROWS = 1000;
 /** Deeper paths are longer than PATH_MAX. */

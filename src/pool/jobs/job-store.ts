@@ -4,8 +4,8 @@
  */
 import { asOperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
-import type { JobRun } from '../../durability/jobs/progress.js';
-import type { IndexStore } from '../../index/api/index-store.js';
+import type { JobRun } from '../../engine/durability/jobs/progress.js';
+import type { IndexStore } from '../../metadata/index/api/index-store.js';
 import {
   decodeJob,
   decodeJobRun,
@@ -16,7 +16,7 @@ import {
   parseJobKey,
   type JobRow,
   type JobRunRow,
-} from '../../index/schema/job-rows.js';
+} from '../../metadata/index/schema/job-rows.js';
 import { JOB_KINDS_MAX, JOB_RUNS_KEPT } from '../limits.js';
 
 /** The saved state of a run in progress. */

@@ -12,13 +12,13 @@
  *
  * Each open pool has one runner, which is stopped before the layers below it are closed.
  */
-import type { ServiceParts } from '../../durability/jobs/parts.js';
+import type { ServiceParts } from '../../engine/durability/jobs/parts.js';
 import { asOperatingError, crashOnBug, OperatingError } from '../../base/errors.js';
 import type { TaskStatus } from '../../base/tasks/task.js';
-import { JobEnded, JobUnfinished, type JobContext, type JobKind, type JobOptions } from '../../durability/jobs/job.js';
-import { PRIORITIES } from '../../durability/jobs/priority.js';
-import { Progress, type Job, type JobRun } from '../../durability/jobs/progress.js';
-import { readOnlyError } from '../../index/api/index-store.js';
+import { JobEnded, JobUnfinished, type JobContext, type JobKind, type JobOptions } from '../../engine/durability/jobs/job.js';
+import { PRIORITIES } from '../../engine/durability/jobs/priority.js';
+import { Progress, type Job, type JobRun } from '../../engine/durability/jobs/progress.js';
+import { readOnlyError } from '../../metadata/index/api/index-store.js';
 import { JOB_OPTIONS_LENGTH_MAX, JOB_SAVE_INTERVAL_MS } from '../limits.js';
 import { JobStore } from './job-store.js';
 import { JobQueue } from './job-queue.js';

@@ -7,9 +7,9 @@
 import * as v from 'valibot';
 import type { Clock } from '../../base/async/clock.js';
 import { integer, type Infer, flag } from '../../base/data/schemas.js';
-import type { DiskSet } from '../../disk/disk-set.js';
-import type { IndexStore } from '../../index/api/index-store.js';
-import { encodeSetting, jsonSetting, lastPassesKey } from '../../index/schema/pool-rows.js';
+import type { DiskSet } from '../../data/disk/disk-set.js';
+import type { IndexStore } from '../../metadata/index/api/index-store.js';
+import { encodeSetting, jsonSetting, lastPassesKey } from '../../metadata/index/schema/pool-rows.js';
 import type { DiskContents } from './disk-contents.js';
 
 /** A leader notes that it is watching the stores at this interval. */

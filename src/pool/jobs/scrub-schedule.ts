@@ -2,8 +2,8 @@
 import type { Clock } from '../../base/async/clock.js';
 import { DAY_SECONDS } from '../../base/limits.js';
 import type { TaskSpec } from '../../base/tasks/task.js';
-import type { JobRun } from '../../durability/jobs/progress.js';
-import type { Deadline } from '../../durability/scrub/deadline.js';
+import type { JobRun } from '../../engine/durability/jobs/progress.js';
+import type { Deadline } from '../../engine/durability/scrub/deadline.js';
 import type { JobRunner } from './jobs.js';
 
 const POLL_MS = 5000;

@@ -9,7 +9,7 @@
 import { refuse } from '../../base/errors.js';
 import { DAY_SECONDS } from '../../base/limits.js';
 import { DecodeError } from '../../base/data/bytes.js';
-import type { Snapshot } from '../../namespace/api/snapshots.js';
+import type { Snapshot } from '../../engine/namespace/api/snapshots.js';
 import { SCHEDULE_COUNT_MAX } from '../limits.js';
 
 export const PERIODS = ['hourly', 'daily', 'weekly', 'monthly', 'yearly'] as const;

@@ -5,9 +5,9 @@ import { ignoreFailure, isErrno } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
 import type { Supervisor } from '../../base/tasks/supervisor.js';
 import type { Task, Gate } from '../../base/tasks/task.js';
-import type { IndexStore } from '../../index/api/index-store.js';
-import { decodeSetting, encodeSetting, settingKey } from '../../index/schema/pool-rows.js';
-import type { SnapshotStore } from '../../namespace/api/snapshots.js';
+import type { IndexStore } from '../../metadata/index/api/index-store.js';
+import { decodeSetting, encodeSetting, settingKey } from '../../metadata/index/schema/pool-rows.js';
+import type { SnapshotStore } from '../../engine/namespace/api/snapshots.js';
 import { changedSchedule, expired, formatSchedule, isDue, NO_SCHEDULE, parseSchedule, PERIODS, timeName } from './snapshot-schedule.js';
 import type { Schedule, ScheduleChange } from './snapshot-schedule.js';
 

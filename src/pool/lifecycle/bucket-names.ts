@@ -1,6 +1,6 @@
 /** Finds the bucket that a command names. */
 import { OperatingError } from '../../base/errors.js';
-import type { Bucket, ObjectStore } from '../../namespace/api/object-store.js';
+import type { Bucket, ObjectStore } from '../../engine/namespace/api/object-store.js';
 
 /** @throws OperatingError ENOENT */
 export function bucketNamed({ buckets }: ObjectStore, name: string): Bucket {

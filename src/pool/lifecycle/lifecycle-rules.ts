@@ -4,8 +4,8 @@ import { configurationOf, parseConfiguration, validConfiguration, type Configura
 import { passStep, START, type Action, type Cursor, type Pass } from '../../frontend/s3/lifecycle/pass.js';
 import { uploadIdText } from '../../frontend/s3/operations/uploads.js';
 import { shownVersion } from '../../frontend/s3/versions/naming.js';
-import { isLifecycleHeld } from '../../namespace/api/lifecycle.js';
-import type { Bucket, ObjectStore } from '../../namespace/api/object-store.js';
+import { isLifecycleHeld } from '../../engine/namespace/api/lifecycle.js';
+import type { Bucket, ObjectStore } from '../../engine/namespace/api/object-store.js';
 import type { LifecycleAction, LifecycleStep } from './lifecycle-report.js';
 
 export interface RuleChange {

@@ -9,12 +9,12 @@ import { asOperatingError, OperatingError } from '../../base/errors.js';
 import { DAY_MS } from '../../base/limits.js';
 import type { Log } from '../../base/log.js';
 import type { Task } from '../../base/tasks/task.js';
-import type { PoolNamespace } from '../../filesystem/pool-namespace.js';
-import { LIFECYCLE_SETTING, changedLifecycle, isLifecycleHeld, lifecycleOf } from '../../namespace/api/lifecycle.js';
-import { toMs } from '../../namespace/api/locks.js';
-import type { Bucket, ObjectStore } from '../../namespace/api/object-store.js';
+import type { PoolNamespace } from '../../engine/filesystem/pool-namespace.js';
+import { LIFECYCLE_SETTING, changedLifecycle, isLifecycleHeld, lifecycleOf } from '../../engine/namespace/api/lifecycle.js';
+import { toMs } from '../../engine/namespace/api/locks.js';
+import type { Bucket, ObjectStore } from '../../engine/namespace/api/object-store.js';
 import { bucketNamed } from './bucket-names.js';
-import type { ClockWatch } from '../../namespace/transactions/clock-watch.js';
+import type { ClockWatch } from '../../engine/namespace/transactions/clock-watch.js';
 import {
   addStep,
   noTotals,

@@ -3,13 +3,13 @@ import { constants } from 'node:fs';
 import { access, stat, statfs } from 'node:fs/promises';
 import { OperatingError, asOperatingError } from '../../base/errors.js';
 import { MiB } from '../../base/limits.js';
-import { openNativeDirectory } from '../../disk/device/native-disk.js';
-import { freesParts } from '../../disk/device/trial.js';
+import { openNativeDirectory } from '../../data/disk/device/native-disk.js';
+import { freesParts } from '../../data/disk/device/trial.js';
 import { sourceOfDevice } from '../../frontend/fuse/mount-table.js';
 import { MOUNT_TYPE } from '../../frontend/fuse/stale-mount.js';
-import { TMPFS_MAGIC } from '../../config/folders.js';
-import { isStoreAddress } from '../../disk/identity/disk-opener.js';
-import { resolvePlace } from '../../disk/places.js';
+import { TMPFS_MAGIC } from '../config/folders.js';
+import { isStoreAddress } from '../../data/disk/identity/disk-opener.js';
+import { resolvePlace } from '../../data/disk/places.js';
 import { refuseOverlap } from './store-disks.js';
 
 /** A disk with less free space could not even start a segment and a log. */

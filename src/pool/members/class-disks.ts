@@ -3,9 +3,9 @@ import type { DiskNumber } from '../../base/data/ids.js';
 import { OperatingError } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
 import { formatCode } from '../../base/values/code.js';
-import type { Member } from '../../disk/identity/membership.js';
-import type { ClassRow } from '../../index/schema/class-rows.js';
-import { checkCode } from '../../config/code.js';
+import type { Member } from '../../data/disk/identity/membership.js';
+import type { ClassRow } from '../../metadata/index/schema/class-rows.js';
+import { checkCode } from '../config/code.js';
 import { spareOfNewBlobs } from './survival.js';
 
 /** What a class needs of the disks. */

@@ -6,7 +6,7 @@ import { access, readdir, realpath } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { ignoreFailure, orElse } from '../../base/errors.js';
 import { sourceOfDevice } from '../../frontend/fuse/mount-table.js';
-import { parseStoreAddress } from '../../disk/s3/address.js';
+import { parseStoreAddress } from '../../data/disk/s3/address.js';
 
 /** Encryption on LVM on RAID on partitions is four levels deep. The bound only guards against a cycle. */
 const STACK_DEPTH_MAX = 16;

@@ -5,9 +5,9 @@ import type { DiskNumber } from '../../base/data/ids.js';
 import { integer } from '../../base/data/schemas.js';
 import { asOperatingError } from '../../base/errors.js';
 import type { Supervisor } from '../../base/tasks/supervisor.js';
-import type { SetMember } from '../../disk/disk-set.js';
-import type { ServiceParts } from '../../durability/jobs/parts.js';
-import { diskErrorsKey, encodeSetting, jsonSetting } from '../../index/schema/pool-rows.js';
+import type { SetMember } from '../../data/disk/disk-set.js';
+import type { ServiceParts } from '../../engine/durability/jobs/parts.js';
+import { diskErrorsKey, encodeSetting, jsonSetting } from '../../metadata/index/schema/pool-rows.js';
 import { DISK_ERRORS_SAVE_MS } from '../limits.js';
 
 /** Pairs of a disk's number and its count. Disks without errors are left out. */

@@ -6,13 +6,13 @@ import type { Clock } from '../../base/async/clock.js';
 import { attempt } from '../../base/data/bytes.js';
 import type { DiskNumber } from '../../base/data/ids.js';
 import type { Location } from '../../base/data/location.js';
-import type { DiskSet } from '../../disk/disk-set.js';
-import { COLLECT_BLOBS_MAX } from '../../durability/limits.js';
-import { locationIn } from '../../durability/survey/rows.js';
-import type { IndexStore } from '../../index/api/index-store.js';
-import { pages } from '../../index/kv/pages.js';
-import { decodeEndangered } from '../../index/schema/blob-rows.js';
-import { endangeredKey, tableRange, TABLES } from '../../index/schema/tables.js';
+import type { DiskSet } from '../../data/disk/disk-set.js';
+import { COLLECT_BLOBS_MAX } from '../../engine/durability/limits.js';
+import { locationIn } from '../../engine/durability/survey/rows.js';
+import type { IndexStore } from '../../metadata/index/api/index-store.js';
+import { pages } from '../../metadata/index/kv/pages.js';
+import { decodeEndangered } from '../../metadata/index/schema/blob-rows.js';
+import { endangeredKey, tableRange, TABLES } from '../../metadata/index/schema/tables.js';
 import { spareOfBlob } from './survival.js';
 
 /** Yields undefined for a damaged row. */

@@ -6,9 +6,9 @@ import { text } from '../../base/data/schemas.js';
 import { refuse } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
 import type { Code } from '../../base/values/code.js';
-import type { Member, Membership } from '../../disk/identity/membership.js';
-import type { IndexStore } from '../../index/api/index-store.js';
-import { encodeSetting, indexGroupKey, jsonSetting } from '../../index/schema/pool-rows.js';
+import type { Member, Membership } from '../../data/disk/identity/membership.js';
+import type { IndexStore } from '../../metadata/index/api/index-store.js';
+import { encodeSetting, indexGroupKey, jsonSetting } from '../../metadata/index/schema/pool-rows.js';
 import { FailureDomains, indexSpread } from './survival.js';
 import { type Chooses, mayVote, settledVoters } from './voter-placement.js';
 

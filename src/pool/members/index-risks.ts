@@ -1,9 +1,9 @@
 /** Says what the index of a pool with stores survives, if that is less than its data does. Stores hold no vote (I8). */
 import { plural } from '../../base/plural.js';
-import { isStoreAddress } from '../../disk/identity/disk-opener.js';
-import type { Membership } from '../../disk/identity/membership.js';
+import { isStoreAddress } from '../../data/disk/identity/disk-opener.js';
+import type { Membership } from '../../data/disk/identity/membership.js';
 import { mayVote } from './voter-placement.js';
-import { votersNeeded } from '../../quorum/change-membership.js';
+import { votersNeeded } from '../../metadata/quorum/change-membership.js';
 
 /** Returns at most one message, for `init` and `status`. */
 export function indexRisks(membership: Membership): string[] {

@@ -1,14 +1,14 @@
 /** Reads the superblocks of directories without locking or changing anything. The pool need not be open. */
 import { readFile } from 'node:fs/promises';
 import { asOperatingError, ignoreFailure, type OperatingError } from '../../base/errors.js';
-import type { Capacity } from '../../disk/device/disk.js';
-import type { DiskSet } from '../../disk/disk-set.js';
-import { isNewer, type Membership } from '../../disk/identity/membership.js';
-import { LOCK_FILE, openNativeDirectory } from '../../disk/device/native-disk.js';
-import { readSuperblock } from '../../disk/identity/superblock-file.js';
-import type { Superblock } from '../../disk/identity/superblock.js';
-import { isStoreAddress } from '../../disk/identity/disk-opener.js';
-import { openPlace, capacityAt } from '../../disk/places.js';
+import type { Capacity } from '../../data/disk/device/disk.js';
+import type { DiskSet } from '../../data/disk/disk-set.js';
+import { isNewer, type Membership } from '../../data/disk/identity/membership.js';
+import { LOCK_FILE, openNativeDirectory } from '../../data/disk/device/native-disk.js';
+import { readSuperblock } from '../../data/disk/identity/superblock-file.js';
+import type { Superblock } from '../../data/disk/identity/superblock.js';
+import { isStoreAddress } from '../../data/disk/identity/disk-opener.js';
+import { openPlace, capacityAt } from '../../data/disk/places.js';
 import { sharingDevices } from './devices.js';
 
 export interface Inspected {

@@ -11,7 +11,7 @@
  * It keeps I7: a vote moves before its disk leaves, and a disk leaves only when no blob has a shard on it. It is created with the pool, and
  * stopped before the log closes.
  */
-import type { ServiceParts } from '../../durability/jobs/parts.js';
+import type { ServiceParts } from '../../engine/durability/jobs/parts.js';
 import { must } from '../../base/assert.js';
 import type { Random } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
@@ -21,12 +21,12 @@ import { POOL_DISKS_MAX } from '../../base/limits.js';
 import { plural } from '../../base/plural.js';
 import type { Task } from '../../base/tasks/task.js';
 import type { Code } from '../../base/values/code.js';
-import { takesWrites, type SetMember } from '../../disk/disk-set.js';
-import type { Member, Membership, MemberState } from '../../disk/identity/membership.js';
-import type { ClassRow } from '../../index/schema/class-rows.js';
-import type { PoolClasses } from '../../rewriting/classes/pool-classes.js';
-import { changeMembers } from '../../quorum/change-membership.js';
-import type { QuorumLog } from '../../quorum/api/quorum-log.js';
+import { takesWrites, type SetMember } from '../../data/disk/disk-set.js';
+import type { Member, Membership, MemberState } from '../../data/disk/identity/membership.js';
+import type { ClassRow } from '../../metadata/index/schema/class-rows.js';
+import type { PoolClasses } from '../../engine/rewriting/classes/pool-classes.js';
+import { changeMembers } from '../../metadata/quorum/change-membership.js';
+import type { QuorumLog } from '../../metadata/quorum/api/quorum-log.js';
 import { MEMBERS_RETRY_MS } from '../limits.js';
 import { leftText, refuseShortage, remaindersWithout } from './class-disks.js';
 import { checkPlacement, indexGroup, storeIndexGroup, strongerCode, checkPlaced } from './index-protection.js';

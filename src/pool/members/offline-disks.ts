@@ -9,8 +9,8 @@ import { asOperatingError } from '../../base/errors.js';
 import type { DiskNumber } from '../../base/data/ids.js';
 import { POOL_DISKS_MAX } from '../../base/limits.js';
 import type { Log } from '../../base/log.js';
-import type { IndexStore } from '../../index/api/index-store.js';
-import { diskOutKey, diskOutRange, encodeDiskOut, parseDiskOutKey } from '../../index/schema/pool-rows.js';
+import type { IndexStore } from '../../metadata/index/api/index-store.js';
+import { diskOutKey, diskOutRange, encodeDiskOut, parseDiskOutKey } from '../../metadata/index/schema/pool-rows.js';
 
 export class OfflineDisks {
   /** The disks that the index lists as offline. */

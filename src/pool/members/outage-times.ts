@@ -9,8 +9,8 @@ import * as v from 'valibot';
 import type { Clock } from '../../base/async/clock.js';
 import type { DiskNumber } from '../../base/data/ids.js';
 import { flag, integer } from '../../base/data/schemas.js';
-import type { IndexStore } from '../../index/api/index-store.js';
-import { encodeSetting, jsonSetting, outageTimesKey } from '../../index/schema/pool-rows.js';
+import type { IndexStore } from '../../metadata/index/api/index-store.js';
+import { encodeSetting, jsonSetting, outageTimesKey } from '../../metadata/index/schema/pool-rows.js';
 import { OUTAGE_FORGET_MS, OUTAGE_GRACE_MS, OUTAGE_SAVE_MS } from '../limits.js';
 
 const rowSchema = v.object({

@@ -12,9 +12,9 @@ import { Mutex } from '../../base/async/mutex.js';
 import type { Uuid } from '../../base/data/ids.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import { createTemporary } from '../../base/owned-files.js';
-import { renameDurably, syncFolder, type Folders, type PoolIdentity } from '../../config/folders.js';
-import type { PoolDefinition } from '../../config/pool-definition.js';
-import type { DiskOpener, Identify } from '../../disk/identity/disk-opener.js';
+import { renameDurably, syncFolder, type Folders, type PoolIdentity } from '../config/folders.js';
+import type { PoolDefinition } from '../config/pool-definition.js';
+import type { DiskOpener, Identify } from '../../data/disk/identity/disk-opener.js';
 
 export const TAKEN_OFFLINE = 'it was taken offline for planned work. Bring it back with "ostraka disk online"';
 

@@ -1,8 +1,8 @@
 /** Decides whether the other disks could take the shards of a dead one. The rebuild and `ostraka doctor` ask it. These are pure functions. */
 import type { DiskNumber } from '../../base/data/ids.js';
 import { formatBytes } from '../../base/values/size.js';
-import type { Member } from '../../disk/identity/membership.js';
-import { shardBytesThatFit } from '../../storage/disks/capacity.js';
+import type { Member } from '../../data/disk/identity/membership.js';
+import { shardBytesThatFit } from '../../data/storage/disks/capacity.js';
 import {
   describeNeed,
   disksOfClass,

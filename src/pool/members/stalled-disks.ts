@@ -1,5 +1,5 @@
 /** Finds out which disks a stop had to leave behind because they did not answer. */
-import type { DiskSet } from '../../disk/disk-set.js';
+import type { DiskSet } from '../../data/disk/disk-set.js';
 
 /**
  * Call this before the stop, and call its result afterwards. That returns the directories of the disks that hung during the stop, or were

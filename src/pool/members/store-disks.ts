@@ -2,11 +2,11 @@
 import { systemRandom } from '../../base/async/clock.js';
 import { allSettled, OperatingError } from '../../base/errors.js';
 import { plural } from '../../base/plural.js';
-import { isStoreAddress } from '../../disk/identity/disk-opener.js';
-import { tryStore } from '../../disk/object/store-trial.js';
-import { resolvePlace } from '../../disk/places.js';
-import { isSameStore, storesOverlap } from '../../disk/s3/address.js';
-import { connectS3 } from '../../disk/s3/connect.js';
+import { isStoreAddress } from '../../data/disk/identity/disk-opener.js';
+import { tryStore } from '../../data/disk/object/store-trial.js';
+import { resolvePlace } from '../../data/disk/places.js';
+import { isSameStore, storesOverlap } from '../../data/disk/s3/address.js';
+import { connectS3 } from '../../data/disk/s3/connect.js';
 
 const ZONE_LABEL = /^[\w.:-]{1,64}$/;
 

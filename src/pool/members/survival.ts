@@ -6,10 +6,10 @@
 import type { DiskNumber } from '../../base/data/ids.js';
 import type { Location } from '../../base/data/location.js';
 import type { Code } from '../../base/values/code.js';
-import { isStoreAddress } from '../../disk/identity/disk-opener.js';
-import type { Member, Membership } from '../../disk/identity/membership.js';
-import { votersOf } from '../../quorum/change-membership.js';
-import { zoneLimit } from '../../storage/disks/placement.js';
+import { isStoreAddress } from '../../data/disk/identity/disk-opener.js';
+import type { Member, Membership } from '../../data/disk/identity/membership.js';
+import { votersOf } from '../../metadata/quorum/change-membership.js';
+import { zoneLimit } from '../../data/storage/disks/placement.js';
 
 /** Blobs, or changes of the index, whose shards or copies may lie on any of some disks, with at most one on each. */
 export interface Spread {

@@ -5,8 +5,8 @@
  */
 import type { DiskNumber } from '../../base/data/ids.js';
 import { POOL_DISKS_MAX } from '../../base/limits.js';
-import type { Member, Membership } from '../../disk/identity/membership.js';
-import { isStoreAddress } from '../../disk/identity/disk-opener.js';
+import type { Member, Membership } from '../../data/disk/identity/membership.js';
+import { isStoreAddress } from '../../data/disk/identity/disk-opener.js';
 
 /** A store cannot hold the log and the index. */
 export function mayVote({ role, directory }: Pick<Member, 'role' | 'directory'>): boolean {

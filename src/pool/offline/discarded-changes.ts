@@ -3,14 +3,14 @@
  * of them points to data that only the missing disks hold. All later ones are discarded too, so that the history stays a prefix (I4).
  */
 import type { Clock } from '../../base/async/clock.js';
-import { visitWrites } from '../../index/kv/entry.js';
-import type { IndexStore } from '../../index/api/index-store.js';
-import { KeyReader } from '../../index/kv/keys.js';
-import { decodeDirent } from '../../index/schema/dirent-row.js';
-import { decodeInode } from '../../index/schema/inode-row.js';
-import { TABLES } from '../../index/schema/tables.js';
-import { isDirectory } from '../../namespace/api/modes.js';
-import type { LogEntry } from '../../quorum/api/state-machine.js';
+import { visitWrites } from '../../metadata/index/kv/entry.js';
+import type { IndexStore } from '../../metadata/index/api/index-store.js';
+import { KeyReader } from '../../metadata/index/kv/keys.js';
+import { decodeDirent } from '../../metadata/index/schema/dirent-row.js';
+import { decodeInode } from '../../metadata/index/schema/inode-row.js';
+import { TABLES } from '../../metadata/index/schema/tables.js';
+import { isDirectory } from '../../engine/namespace/api/modes.js';
+import type { LogEntry } from '../../metadata/quorum/api/state-machine.js';
 import { directoryPaths, pathsByInode } from '../jobs/inode-paths.js';
 
 interface Name {

@@ -6,11 +6,11 @@ import { must } from '../../base/assert.js';
 import type { KeySlot } from '../../base/crypto/key-slot-format.js';
 import { signSlots } from '../../base/crypto/key-slots.js';
 import { OperatingError } from '../../base/errors.js';
-import { initialiseDisks } from '../../disk/identity/initialise-disks.js';
-import type { Membership } from '../../disk/identity/membership.js';
-import { clearMarks } from '../../disk/identity/unfinished.js';
-import { openWatchedDiskSet } from '../../disk/watched-disk-set.js';
-import { initialiseVoters } from '../../quorum/open.js';
+import { initialiseDisks } from '../../data/disk/identity/initialise-disks.js';
+import type { Membership } from '../../data/disk/identity/membership.js';
+import { clearMarks } from '../../data/disk/identity/unfinished.js';
+import { openWatchedDiskSet } from '../../data/disk/watched-disk-set.js';
+import { initialiseVoters } from '../../metadata/quorum/open.js';
 import type { CreationEnvironment } from '../environment.js';
 
 /**

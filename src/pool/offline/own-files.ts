@@ -6,7 +6,7 @@
  */
 import { posix } from 'node:path';
 import { asOperatingError, isErrno, type ErrnoName } from '../../base/errors.js';
-import type { OpenPlace } from '../../disk/places.js';
+import type { OpenPlace } from '../../data/disk/places.js';
 
 /** The names of our files in a directory, and of our directories in it. */
 export interface Layout {

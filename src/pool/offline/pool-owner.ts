@@ -7,11 +7,11 @@ import { join } from 'node:path';
 import { asOperatingError, ignoreFailure, OperatingError, orElse } from '../../base/errors.js';
 import { otherOwner, prepareFile } from '../../base/owned-files.js';
 import { shellWord } from '../../base/printable.js';
-import { ownUid, poolPaths, type Folders } from '../../config/folders.js';
-import type { PoolDefinition } from '../../config/pool-definition.js';
-import { LOCK_FILE, openNativeDirectory } from '../../disk/device/native-disk.js';
-import { isStoreAddress } from '../../disk/identity/disk-opener.js';
-import { workingFiles } from '../../index/sqlite/working-files.js';
+import { ownUid, poolPaths, type Folders } from '../config/folders.js';
+import type { PoolDefinition } from '../config/pool-definition.js';
+import { LOCK_FILE, openNativeDirectory } from '../../data/disk/device/native-disk.js';
+import { isStoreAddress } from '../../data/disk/identity/disk-opener.js';
+import { workingFiles } from '../../metadata/index/sqlite/working-files.js';
 import { DISK_LAYOUT, listOwn } from './own-files.js';
 
 /**

@@ -22,27 +22,27 @@ import { asOperatingError, isErrno, OperatingError } from '../../base/errors.js'
 import { checkRoom } from '../../base/free-space.js';
 import type { Log } from '../../base/log.js';
 import { exists } from '../../base/owned-files.js';
-import type { Disk } from '../../disk/device/disk.js';
-import { isActive } from '../../durability/jobs/progress.js';
-import { relocate, type RelocateReport } from '../../durability/recover/relocate.js';
-import { discardUnknown, finishRestore, isRestoring, restoreRows, hasHadLoans } from '../../durability/recover/restore.js';
-import { backupCopies, isLater, type BackupCopy, type IndexPoint } from '../../durability/recover/index-backup-order.js';
-import { readBackup, BACKUP_DIRECTORY, backupBytes } from '../../durability/recover/index-backups.js';
-import { ExportReader, exportRows } from '../../index/export.js';
-import type { ExportAbout } from '../../index/export-format.js';
-import { featuresOf } from '../../index/schema/pool-rows.js';
+import type { Disk } from '../../data/disk/device/disk.js';
+import { isActive } from '../../engine/durability/jobs/progress.js';
+import { relocate, type RelocateReport } from '../../engine/durability/recover/relocate.js';
+import { discardUnknown, finishRestore, isRestoring, restoreRows, hasHadLoans } from '../../engine/durability/recover/restore.js';
+import { backupCopies, isLater, type BackupCopy, type IndexPoint } from '../../engine/durability/recover/index-backup-order.js';
+import { readBackup, BACKUP_DIRECTORY, backupBytes } from '../../engine/durability/recover/index-backups.js';
+import { ExportReader, exportRows } from '../../metadata/index/export.js';
+import type { ExportAbout } from '../../metadata/index/export-format.js';
+import { featuresOf } from '../../metadata/index/schema/pool-rows.js';
 import { nativeEnvironment, type PoolEnvironment } from '../environment.js';
-import { ensureFolder, renameDurably, type Folders } from '../../config/folders.js';
+import { ensureFolder, renameDurably, type Folders } from '../config/folders.js';
 import { DiscardedChanges } from './discarded-changes.js';
 import type { Pool } from '../pool.js';
-import type { PoolDefinition } from '../../config/pool-definition.js';
+import type { PoolDefinition } from '../config/pool-definition.js';
 import { aboutView, writeFileDurably } from '../jobs/index-backup-job.js';
 import { namedFilesOfBlobs } from '../jobs/blob-paths.js';
 import { openPool, type PoolOptions } from '../open-pool.js';
 import { OptionalFeatures } from '../optional-features.js';
 import { refuseFilesOfRoot } from './pool-owner.js';
 import { highestEpoch, RecoveryDisks } from './recovery-disks.js';
-import { isStoreAddress } from '../../disk/identity/disk-opener.js';
+import { isStoreAddress } from '../../data/disk/identity/disk-opener.js';
 
 /**
  * survivor: the most up-to-date index on a remaining voter, or an index backup that is newer; latest: the newest intact index backup on the

@@ -8,17 +8,17 @@ import { OperatingError } from '../../base/errors.js';
 import { EPOCH_MAX, newUuid, segmentEpoch } from '../../base/data/ids.js';
 import type { Log } from '../../base/log.js';
 import { plural } from '../../base/plural.js';
-import { takesWrites, type DiskSet } from '../../disk/disk-set.js';
-import { compareMemberships, type Member, type Membership } from '../../disk/identity/membership.js';
-import { readSuperblock } from '../../disk/identity/superblock-file.js';
-import { Lineage } from '../../quorum/lineage/lineage.js';
-import { highestEpochOn, initialiseVoters, setVoterAside } from '../../quorum/open.js';
-import { listSegments } from '../../storage/operations/segment-list.js';
+import { takesWrites, type DiskSet } from '../../data/disk/disk-set.js';
+import { compareMemberships, type Member, type Membership } from '../../data/disk/identity/membership.js';
+import { readSuperblock } from '../../data/disk/identity/superblock-file.js';
+import { Lineage } from '../../metadata/quorum/lineage/lineage.js';
+import { highestEpochOn, initialiseVoters, setVoterAside } from '../../metadata/quorum/open.js';
+import { listSegments } from '../../data/storage/operations/segment-list.js';
 import type { PoolEnvironment } from '../environment.js';
-import { following, type PoolDefinition } from '../../config/pool-definition.js';
+import { following, type PoolDefinition } from '../config/pool-definition.js';
 import { findOwnPool, openPoolDisks } from '../pool-disks.js';
 import { mayVote, settledVoters } from '../members/voter-placement.js';
-import { makeDisk } from '../../disk/identity/initialise-disks.js';
+import { makeDisk } from '../../data/disk/identity/initialise-disks.js';
 
 /** The number of epochs by which missing disks may be ahead of the available ones. A pool has 256 times as many epochs in all. */
 export const EPOCHS_AWAY = 4096;

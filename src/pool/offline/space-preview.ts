@@ -2,7 +2,7 @@
 import * as v from 'valibot';
 import { about, count, flag, text, texts, type Infer } from '../../base/data/schemas.js';
 import { formatCode } from '../../base/values/code.js';
-import type { Forecast, Layout } from '../../storage/disks/forecast.js';
+import type { Forecast, Layout } from '../../data/storage/disks/forecast.js';
 
 export const spacePreviewSchema = v.object({
   codes: v.array(

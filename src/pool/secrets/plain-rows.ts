@@ -6,11 +6,11 @@ import { SEALED_MARK, type Sealer } from '../../base/crypto/stored-secrets.js';
 import { DecodeError } from '../../base/data/bytes.js';
 import { text } from '../../base/data/schemas.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
-import type { IndexStore, Row } from '../../index/api/index-store.js';
-import { pages } from '../../index/kv/pages.js';
-import { decodeAccessKey, encodeAccessKey } from '../../index/schema/account-rows.js';
-import { backupRange, decodeSetting, encodeSetting, importedAccountsKey, plainRemnantsKey } from '../../index/schema/pool-rows.js';
-import { tableRange, TABLES } from '../../index/schema/tables.js';
+import type { IndexStore, Row } from '../../metadata/index/api/index-store.js';
+import { pages } from '../../metadata/index/kv/pages.js';
+import { decodeAccessKey, encodeAccessKey } from '../../metadata/index/schema/account-rows.js';
+import { backupRange, decodeSetting, encodeSetting, importedAccountsKey, plainRemnantsKey } from '../../metadata/index/schema/pool-rows.js';
+import { tableRange, TABLES } from '../../metadata/index/schema/tables.js';
 import { BACKUPS_MAX } from '../limits.js';
 
 /** The rows of one transaction. A backup's row has a few KiB, and so has that of a key with a policy. */

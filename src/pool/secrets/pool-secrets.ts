@@ -7,7 +7,7 @@
  * index backup and export stays readable.
  */
 import { Buffer } from 'node:buffer';
-import type { ServiceParts } from '../../durability/jobs/parts.js';
+import type { ServiceParts } from '../../engine/durability/jobs/parts.js';
 import type { Clock, Random } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
 import { SharedKey } from '../../base/crypto/key-shares.js';
@@ -16,9 +16,9 @@ import { SEALED_MARK, type Sealer, type StoredSecrets } from '../../base/crypto/
 import { OperatingError, refuse } from '../../base/errors.js';
 import type { Supervisor } from '../../base/tasks/supervisor.js';
 import type { Task } from '../../base/tasks/task.js';
-import type { OptionalFeature } from '../../disk/identity/features.js';
-import { encodeSetting, featureKey, plainRemnantsKey, secretKeyKey } from '../../index/schema/pool-rows.js';
-import type { QuorumLog } from '../../quorum/api/quorum-log.js';
+import type { OptionalFeature } from '../../data/disk/identity/features.js';
+import { encodeSetting, featureKey, plainRemnantsKey, secretKeyKey } from '../../metadata/index/schema/pool-rows.js';
+import type { QuorumLog } from '../../metadata/quorum/api/quorum-log.js';
 import { SECRETS_POLL_MS } from '../limits.js';
 import { findPlainRows, sealRows } from './plain-rows.js';
 import type { ShareFile } from './share-files.js';

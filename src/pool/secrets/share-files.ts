@@ -4,11 +4,11 @@ import { open } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { POSITION_MAX } from '../../base/crypto/key-shares.js';
 import { asOperatingError, ignoreFailure, isErrno } from '../../base/errors.js';
-import { replacePrivateFile, type Folders } from '../../config/folders.js';
-import type { Disk } from '../../disk/device/disk.js';
-import { readWhole } from '../../disk/device/media.js';
-import { openNativeDirectory } from '../../disk/device/native-disk.js';
-import type { Member } from '../../disk/identity/membership.js';
+import { replacePrivateFile, type Folders } from '../config/folders.js';
+import type { Disk } from '../../data/disk/device/disk.js';
+import { readWhole } from '../../data/disk/device/media.js';
+import { openNativeDirectory } from '../../data/disk/device/native-disk.js';
+import type { Member } from '../../data/disk/identity/membership.js';
 import { SHARE_FILE_BYTES_MAX } from '../limits.js';
 
 const SHARE_FILE = 'ostraka.share';

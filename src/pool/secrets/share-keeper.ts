@@ -8,9 +8,9 @@ import { SharedKey } from '../../base/crypto/key-shares.js';
 import type { DiskNumber } from '../../base/data/ids.js';
 import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
 import type { Log } from '../../base/log.js';
-import type { Disk } from '../../disk/device/disk.js';
-import { damageOf, type Inspection } from '../../disk/device/media.js';
-import { takesWrites, type DiskSet, type SetMember } from '../../disk/disk-set.js';
+import type { Disk } from '../../data/disk/device/disk.js';
+import { damageOf, type Inspection } from '../../data/disk/device/media.js';
+import { takesWrites, type DiskSet, type SetMember } from '../../data/disk/disk-set.js';
 import {
   diskPlace,
   dropShareCache,

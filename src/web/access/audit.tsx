@@ -1,7 +1,7 @@
 /** The audit trail: S3 requests and administrative actions, the newest first. */
 import { useState } from 'preact/hooks';
-import { missingText } from '../../monitoring/api/cluster-text.js';
-import type { Missing } from '../../monitoring/api/whole-cluster.js';
+import { missingText } from '../../admin/monitoring/api/cluster-text.js';
+import type { Missing } from '../../admin/monitoring/api/whole-cluster.js';
 import { control } from '../api/client.js';
 import { Button } from '../ui/button.js';
 import { nowMs } from '../ui/clock.js';
@@ -13,7 +13,7 @@ import { Card } from '../ui/page.js';
 import { useIsCluster } from '../ui/pool-status.js';
 import { Empty, Loaded } from '../ui/states.js';
 import { Table, type Column } from '../ui/table.js';
-import type { AuditPage } from '../../monitoring/api/audit-page.js';
+import type { AuditPage } from '../../admin/monitoring/api/audit-page.js';
 import type { ControlRequest } from '../../admin/operations.js';
 
 type Filter = ControlRequest<'audit-search'>['filter'];

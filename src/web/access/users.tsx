@@ -18,7 +18,7 @@ import { Keys } from './keys.js';
 import { Chooser, DeleteButton, Links, linkTo, Missing, Relation } from './parts.js';
 import type { UserReport, UserDetails } from '../../admin/accounts/reports.js';
 import { allPages } from '../../admin/paging.js';
-import { usedShare } from '../../monitoring/api/quota-share.js';
+import { usedShare } from '../../admin/monitoring/api/quota-share.js';
 
 const stateOf = ({ disabled }: UserReport) => (disabled ? <Badge>Disabled</Badge> : <Badge tone="good">Active</Badge>);
 

@@ -1,6 +1,6 @@
 /** The Alerts page: who hears of faults, and whether the messages arrive. `#/alerts?add` opens the form of a new receiver. */
 import { useState } from 'preact/hooks';
-import type { DeliveryReport, ReceiverReport } from '../../monitoring/api/event-report.js';
+import type { DeliveryReport, ReceiverReport } from '../../admin/monitoring/api/event-report.js';
 import { control } from '../api/client.js';
 import { Button } from '../ui/button.js';
 import { confirm } from '../ui/dialog.js';

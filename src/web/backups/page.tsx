@@ -1,6 +1,6 @@
 /** The Backups page. `#/backups?add` opens the form of a new backup, and `#/backups/NAME` shows the points of one. */
 import { useEffect, useState } from 'preact/hooks';
-import type { BackupReport } from '../../backup/backup-report.js';
+import type { BackupReport } from '../../copies/backup/backup-report.js';
 import { control } from '../api/client.js';
 import { BACKUP_COLUMNS } from '../overview/copies.js';
 import { Button } from '../ui/button.js';

@@ -1,7 +1,7 @@
 /** Lists the points in time of one backup, and restores one. */
 import { useState } from 'preact/hooks';
 import { allItems } from '../../admin/paging.js';
-import type { PointReport } from '../../backup/results.js';
+import type { PointReport } from '../../copies/backup/results.js';
 import { control } from '../api/client.js';
 import { Button } from '../ui/button.js';
 import { FormDialog } from '../ui/dialog.js';

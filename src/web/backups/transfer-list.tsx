@@ -1,5 +1,5 @@
 /** Shows the progress or the outcome of each run, check and restore that this tab has started. */
-import { progressText } from '../../monitoring/api/copies-text.js';
+import { progressText } from '../../admin/monitoring/api/copies-text.js';
 import { folderLink, shownName } from '../files/names.js';
 import { Button } from '../ui/button.js';
 import { sentence } from '../ui/format.js';

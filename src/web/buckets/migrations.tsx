@@ -1,7 +1,7 @@
 /** The migrations of buckets from another S3 server, with their progress and what they have left out. Without any, it shows nothing. */
 import { useState } from 'preact/hooks';
-import { fractionOf, isRunning } from '../../migration/progress.js';
-import type { Migration, Problem } from '../../migration/reports.js';
+import { fractionOf, isRunning } from '../../copies/migration/progress.js';
+import type { Migration, Problem } from '../../copies/migration/reports.js';
 import { control } from '../api/client.js';
 import { Button } from '../ui/button.js';
 import { Dialog } from '../ui/dialog.js';

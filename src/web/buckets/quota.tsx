@@ -11,8 +11,8 @@ import { useLoad } from '../ui/load.js';
 import { Card, Facts } from '../ui/page.js';
 import { Loaded } from '../ui/states.js';
 import { attempt, toast } from '../ui/toast.js';
-import { NEARLY_FULL_SHARE, usedShare, type QuotaFigures } from '../../monitoring/api/quota-share.js';
-import type { QuotaUsage } from '../../monitoring/api/quota-report.js';
+import { NEARLY_FULL_SHARE, usedShare, type QuotaFigures } from '../../admin/monitoring/api/quota-share.js';
+import type { QuotaUsage } from '../../admin/monitoring/api/quota-report.js';
 
 export const QUOTA_REFRESH_MS = 5000;
 

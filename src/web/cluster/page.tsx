@@ -1,6 +1,6 @@
 /** The page of a cluster: its partitions and their leaders, the nodes, the stores and the members of etcd. */
-import type { ClusterReport, EtcdReport, HostReport, NodeReport, PartitionReport } from '../../monitoring/api/cluster-report.js';
-import type { DiskReport } from '../../monitoring/api/status-report.js';
+import type { ClusterReport, EtcdReport, HostReport, NodeReport, PartitionReport } from '../../admin/monitoring/api/cluster-report.js';
+import type { DiskReport } from '../../admin/monitoring/api/status-report.js';
 import { control } from '../api/client.js';
 import { DiskState } from '../disks/details.js';
 import { errorText, formatBytes, plural, sentence } from '../ui/format.js';

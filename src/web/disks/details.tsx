@@ -1,6 +1,6 @@
 /** Everything that the status says about one disk. */
-import { SMART_MEASURES, smartState } from '../../monitoring/api/smart-text.js';
-import type { DiskReport, StatusReport } from '../../monitoring/api/status-report.js';
+import { SMART_MEASURES, smartState } from '../../admin/monitoring/api/smart-text.js';
+import type { DiskReport, StatusReport } from '../../admin/monitoring/api/status-report.js';
 import { Dialog } from '../ui/dialog.js';
 import { formatBytes, formatCount, sentence } from '../ui/format.js';
 import { Badge, Notice } from '../ui/indicators.js';

@@ -1,6 +1,6 @@
 /** The dialogs that add, replace and remove a disk. They send the same requests as `ostraka disk`. */
 import { useState } from 'preact/hooks';
-import type { DiskReport } from '../../monitoring/api/status-report.js';
+import type { DiskReport } from '../../admin/monitoring/api/status-report.js';
 import { ApiError, control } from '../api/client.js';
 import { FormDialog } from '../ui/dialog.js';
 import { Checkbox, TextField } from '../ui/field.js';

@@ -1,6 +1,6 @@
 /** The table of the disks, with the actions on each. */
-import { smartState } from '../../monitoring/api/smart-text.js';
-import type { DiskReport } from '../../monitoring/api/status-report.js';
+import { smartState } from '../../admin/monitoring/api/smart-text.js';
+import type { DiskReport } from '../../admin/monitoring/api/status-report.js';
 import { control } from '../api/client.js';
 import { Button } from '../ui/button.js';
 import { confirm } from '../ui/dialog.js';

@@ -1,12 +1,12 @@
 /** The list of the jobs, with their progress or last outcome, and the buttons that control them. */
 import { useState } from 'preact/hooks';
-import type { JobReport } from '../../monitoring/api/status-report.js';
+import type { JobReport } from '../../admin/monitoring/api/status-report.js';
 import type { JobAction } from '../../pool/jobs/jobs.js';
-import type { ScrubResult } from '../../durability/scrub/scrub.js';
-import type { CompactResult } from '../../durability/space/compact.js';
-import type { DedupResult } from '../../durability/space/dedup.js';
-import { dedupSentences } from '../../monitoring/api/dedup-text.js';
-import { compactSentences } from '../../monitoring/api/space-text.js';
+import type { ScrubResult } from '../../engine/durability/scrub/scrub.js';
+import type { CompactResult } from '../../engine/durability/space/compact.js';
+import type { DedupResult } from '../../engine/durability/space/dedup.js';
+import { dedupSentences } from '../../admin/monitoring/api/dedup-text.js';
+import { compactSentences } from '../../admin/monitoring/api/space-text.js';
 import { control } from '../api/client.js';
 import { isActive, jobName, JobProgress } from '../overview/job-progress.js';
 import { Message } from '../overview/message.js';

@@ -1,7 +1,7 @@
 /** The page of the disks and the jobs. `#/disks/ID` also shows the details of one disk. */
 import { useEffect, useState } from 'preact/hooks';
-import type { DiskReport, StatusReport } from '../../monitoring/api/status-report.js';
-import { survivalSentence } from '../../monitoring/api/survival-text.js';
+import type { DiskReport, StatusReport } from '../../admin/monitoring/api/status-report.js';
+import { survivalSentence } from '../../admin/monitoring/api/survival-text.js';
 import { control } from '../api/client.js';
 import { Message } from '../overview/message.js';
 import { Button } from '../ui/button.js';

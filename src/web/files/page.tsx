@@ -1,7 +1,7 @@
 /** The Files page. The fragment names the folder, and the snapshot or the deleted files to show. */
 import { useRef, useState } from 'preact/hooks';
 import type { SnapshotReport } from '../../admin/snapshots/reports.js';
-import { partitionName } from '../../config/partition-name.js';
+import { partitionName } from '../../pool/config/partition-name.js';
 import { chosenPartition, control } from '../api/client.js';
 import { listSnapshots } from '../api/snapshots.js';
 import { Button } from '../ui/button.js';

@@ -1,5 +1,5 @@
 /** The picture of the disks: one bay for each, with its state and how full it is. */
-import type { DiskReport } from '../../monitoring/api/status-report.js';
+import type { DiskReport } from '../../admin/monitoring/api/status-report.js';
 import { formatBytes } from '../ui/format.js';
 import { diskLook, usedShare } from '../ui/pool-status.js';
 import { href } from '../ui/router.js';

@@ -1,8 +1,8 @@
 /** The pool's backups, and the mirrors that it receives. A pool that has neither shows nothing. */
-import { progressText, spanText, transferText } from '../../monitoring/api/copies-text.js';
-import type { StatusReport } from '../../monitoring/api/status-report.js';
-import type { BackupReport, MirrorReport } from '../../backup/backup-report.js';
-import { damageText, isAtRisk } from '../../backup/damage-text.js';
+import { progressText, spanText, transferText } from '../../admin/monitoring/api/copies-text.js';
+import type { StatusReport } from '../../admin/monitoring/api/status-report.js';
+import type { BackupReport, MirrorReport } from '../../copies/backup/backup-report.js';
+import { damageText, isAtRisk } from '../../copies/backup/damage-text.js';
 import { formatAgo, formatTime, sentence } from '../ui/format.js';
 import { Badge, Progress, type Tone } from '../ui/indicators.js';
 import { Card } from '../ui/page.js';

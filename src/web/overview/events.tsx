@@ -1,8 +1,8 @@
 /** The pool's events: the newest few on the overview, and the whole history on a page of its own. */
 import { useRef, useState } from 'preact/hooks';
-import { missingText, placeText } from '../../monitoring/api/cluster-text.js';
-import type { EventReport } from '../../monitoring/api/event-report.js';
-import type { ClusterEvents, Missing, Place } from '../../monitoring/api/whole-cluster.js';
+import { missingText, placeText } from '../../admin/monitoring/api/cluster-text.js';
+import type { EventReport } from '../../admin/monitoring/api/event-report.js';
+import type { ClusterEvents, Missing, Place } from '../../admin/monitoring/api/whole-cluster.js';
 import { control } from '../api/client.js';
 import { Button } from '../ui/button.js';
 import { formatAgo, formatTime } from '../ui/format.js';

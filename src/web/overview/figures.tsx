@@ -1,7 +1,7 @@
 /** The overview's key figures: how many disks may fail, the space, the number of files, and the last scrub. */
 import type { ComponentChildren } from 'preact';
-import { spaceUseText } from '../../monitoring/api/space-text.js';
-import type { StatusReport } from '../../monitoring/api/status-report.js';
+import { spaceUseText } from '../../admin/monitoring/api/space-text.js';
+import type { StatusReport } from '../../admin/monitoring/api/status-report.js';
 import { formatAgo, formatBytes, formatCount, plural } from '../ui/format.js';
 import { Progress } from '../ui/indicators.js';
 import { spaceTone } from '../ui/pool-status.js';

@@ -1,5 +1,5 @@
 /** The progress of a job, with its rate and the time left. */
-import type { JobReport } from '../../monitoring/api/status-report.js';
+import type { JobReport } from '../../admin/monitoring/api/status-report.js';
 import { formatBytes, formatCount, formatDuration } from '../ui/format.js';
 import { Progress } from '../ui/indicators.js';
 

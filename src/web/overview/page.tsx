@@ -1,5 +1,5 @@
 /** The overview, which shows the state of the pool at a glance. */
-import type { StatusReport } from '../../monitoring/api/status-report.js';
+import type { StatusReport } from '../../admin/monitoring/api/status-report.js';
 import { plural } from '../ui/format.js';
 import { Notice } from '../ui/indicators.js';
 import { Card, Page, type PageProps } from '../ui/page.js';

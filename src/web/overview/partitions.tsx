@@ -1,7 +1,7 @@
 /** The health of all partitions of a cluster, above the details of the chosen one. */
 import { useContext } from 'preact/hooks';
-import { clusterProblems } from '../../monitoring/api/cluster-text.js';
-import type { PartitionStatus } from '../../monitoring/api/whole-cluster.js';
+import { clusterProblems } from '../../admin/monitoring/api/cluster-text.js';
+import type { PartitionStatus } from '../../admin/monitoring/api/whole-cluster.js';
 import { chosenPartition, inPartition } from '../api/client.js';
 import { errorText, formatBytes } from '../ui/format.js';
 import { Badge, Notice } from '../ui/indicators.js';

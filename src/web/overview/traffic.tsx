@@ -1,6 +1,6 @@
 /** The charts of throughput and latency, for the mount and S3 together. */
 import { useMemo, useRef } from 'preact/hooks';
-import type { TrafficHistory, TrafficPoint } from '../../monitoring/api/traffic-report.js';
+import type { TrafficHistory, TrafficPoint } from '../../admin/monitoring/api/traffic-report.js';
 import { control } from '../api/client.js';
 import { formatBytes } from '../ui/format.js';
 import { useLoad } from '../ui/load.js';

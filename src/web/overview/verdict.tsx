@@ -1,7 +1,7 @@
 /** The pool's health in one sentence, and what to do about it. The daemon judges the health; this file only words it. */
-import { smartFindings } from '../../monitoring/api/smart-text.js';
-import type { HealthProblem, StatusReport } from '../../monitoring/api/status-report.js';
-import { damageRemedy, isAtRisk } from '../../backup/damage-text.js';
+import { smartFindings } from '../../admin/monitoring/api/smart-text.js';
+import type { HealthProblem, StatusReport } from '../../admin/monitoring/api/status-report.js';
+import { damageRemedy, isAtRisk } from '../../copies/backup/damage-text.js';
 import { Button } from '../ui/button.js';
 import { plural } from '../ui/format.js';
 import { Icon } from '../ui/icons.js';

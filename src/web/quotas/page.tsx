@@ -10,7 +10,7 @@ import { Card, Page } from '../ui/page.js';
 import { Empty, Loaded } from '../ui/states.js';
 import type { Column } from '../ui/table.js';
 import { allPages, directoryQuotas } from '../../admin/paging.js';
-import { usedShare } from '../../monitoring/api/quota-share.js';
+import { usedShare } from '../../admin/monitoring/api/quota-share.js';
 
 type Row = Holder & Quota;
 

@@ -1,5 +1,5 @@
 /** The forms that add a target and a rule. */
-import type { TargetReport } from '../../targets/target-report.js';
+import type { TargetReport } from '../../copies/targets/target-report.js';
 import { control } from '../api/client.js';
 import { FormDialog } from '../ui/dialog.js';
 import { Checkbox, Select, TextField, useForm } from '../ui/field.js';

@@ -1,7 +1,7 @@
 /** The targets of notifications and replication, with their backlogs. */
 import { useState } from 'preact/hooks';
-import { backlogText, behindText, droppedText, refusedText, lacksText } from '../../monitoring/api/targets-text.js';
-import type { TargetReport } from '../../targets/target-report.js';
+import { backlogText, behindText, droppedText, refusedText, lacksText } from '../../admin/monitoring/api/targets-text.js';
+import type { TargetReport } from '../../copies/targets/target-report.js';
 import { control } from '../api/client.js';
 import { Button } from '../ui/button.js';
 import { confirm } from '../ui/dialog.js';

@@ -1,7 +1,7 @@
 /** The notification and replication rules of a bucket. */
 import { useState } from 'preact/hooks';
-import { ruleDetailText, ruleKeysText } from '../../monitoring/api/targets-text.js';
-import type { NotificationRule, ReplicationRule } from '../../namespace/api/outbox.js';
+import { ruleDetailText, ruleKeysText } from '../../admin/monitoring/api/targets-text.js';
+import type { NotificationRule, ReplicationRule } from '../../engine/namespace/api/outbox.js';
 import { control } from '../api/client.js';
 import { Button } from '../ui/button.js';
 import { confirm } from '../ui/dialog.js';

@@ -1,8 +1,8 @@
 /** The pool's status, which the shell polls for an operator and shares with every page. */
 import { createContext } from 'preact';
 import { useContext } from 'preact/hooks';
-import type { DiskReport, PoolHealth, ShownDiskState, StatusReport } from '../../monitoring/api/status-report.js';
-import type { ClusterStatus } from '../../monitoring/api/whole-cluster.js';
+import type { DiskReport, PoolHealth, ShownDiskState, StatusReport } from '../../admin/monitoring/api/status-report.js';
+import type { ClusterStatus } from '../../admin/monitoring/api/whole-cluster.js';
 import type { Tone } from './indicators.js';
 import type { Load } from './load.js';
 

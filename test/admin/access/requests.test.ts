@@ -7,7 +7,7 @@ import { bucketNamed } from '../../../src/pool/lifecycle/bucket-names.js';
 import { testPolicy } from '../../../src/admin/access/policy-test.js';
 import { share } from '../../../src/admin/access/share.js';
 import type { DecisionReport, ShareReport } from '../../../src/admin/access/reports.js';
-import type { Bucket } from '../../../src/namespace/api/object-store.js';
+import type { Bucket } from '../../../src/engine/namespace/api/object-store.js';
 import { AccessRig, allow, deny, policyOf, toEveryone } from '../../frontend/s3/access/fixture.js';
 import { putRole } from '../../frontend/s3/sts/fixture.js';
 import type { ControlRequest } from '../../../src/admin/operations.js';

@@ -4,11 +4,11 @@ import t, { type Test } from 'tap';
 import { newUuid } from '../../../src/base/data/ids.js';
 import { systemClock, systemRandom } from '../../../src/base/async/clock.js';
 import { crashOnBug } from '../../../src/base/errors.js';
-import { featuresOf } from '../../../src/index/schema/pool-rows.js';
-import { exportAccounts, importAccounts } from '../../../src/backup/transfer/accounts.js';
+import { featuresOf } from '../../../src/metadata/index/schema/pool-rows.js';
+import { exportAccounts, importAccounts } from '../../../src/copies/backup/transfer/accounts.js';
 import { Authoriser } from '../../../src/frontend/s3/access/authoriser.js';
 import { asMinioPolicy } from '../../../src/frontend/s3/policy/minio.js';
-import { openPool } from '../../namespace/fixture.js';
+import { openPool } from '../../engine/namespace/fixture.js';
 import { askHost } from '../ask.js';
 import { account, archiveOf, FILES, policy } from './minio-archive.js';
 

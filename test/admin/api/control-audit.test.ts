@@ -7,7 +7,7 @@ import { must } from '../../../src/base/assert.js';
 import { OperatingError } from '../../../src/base/errors.js';
 import { ControlClient } from '../../../src/admin/socket/control-client.js';
 import { ControlServer } from '../../../src/admin/socket/control-server.js';
-import { AuditRig, readAll } from '../../monitoring/audit/rig.js';
+import { AuditRig, readAll } from '../monitoring/audit/rig.js';
 import { operations, type ControlRequest } from '../../../src/admin/operations.js';
 import { callOf } from '../ask.js';
 import { isChange } from '../../../src/admin/api/operation.js';

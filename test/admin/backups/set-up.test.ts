@@ -6,8 +6,8 @@ import { backupOperations } from '../../../src/admin/backups/operations.js';
 import { neededVariables } from '../../../src/admin/backups/recovery.js';
 import { sheetOf } from '../../../src/admin/backups/sheet.js';
 import { serviceWarnings } from '../../../src/cli/commands/backups/warnings.js';
-import { configuredMountpoints } from '../../../src/config/fstab.js';
-import { isValidDestination, normaliseDestination, destinationsOverlap } from '../../../src/backup/open-destination.js';
+import { configuredMountpoints } from '../../../src/pool/config/fstab.js';
+import { isValidDestination, normaliseDestination, destinationsOverlap } from '../../../src/copies/backup/open-destination.js';
 import { run } from '../../support/run.js';
 
 t.test('the address of a directory', async (t) => {

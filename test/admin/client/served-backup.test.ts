@@ -2,8 +2,8 @@
 import t from 'tap';
 import { spawn } from 'node:child_process';
 import { refuseMountedPool } from '../../../src/admin/client/pool-status.js';
-import { foldersOf } from '../../../src/config/folders.js';
-import { readDefinition } from '../../../src/config/pool-definition.js';
+import { foldersOf } from '../../../src/pool/config/folders.js';
+import { readDefinition } from '../../../src/pool/config/pool-definition.js';
 import { TestPool, until, mainProgram } from '../../support/pool.js';
 
 void t.test('it is stopped through its socket, because its pid may be of another PID namespace', async (t) => {

@@ -6,7 +6,7 @@ import { wholeClusterOperations } from '../../../src/admin/service/whole-cluster
 import { must } from '../../../src/base/assert.js';
 import { operations } from '../../../src/admin/operations.js';
 import { lacking } from '../../support/place.js';
-import { startWebhook } from '../../monitoring/alerts/rig.js';
+import { startWebhook } from '../monitoring/alerts/rig.js';
 import { until } from '../../support/pool.js';
 import { ApiRig, EVERYTHING } from './rig.js';
 import { changeDisks, tour, type Call } from './tour.js';

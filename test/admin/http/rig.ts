@@ -5,11 +5,11 @@ import { AdminClient } from '../../../src/admin/http/client.js';
 import { operations, type InputOf } from '../../../src/admin/operations.js';
 import { ControlClient } from '../../../src/admin/socket/control-client.js';
 import { scopeNames } from '../../../src/admin/tokens/scope.js';
-import { foldersOf, ownUid, poolPaths } from '../../../src/config/folders.js';
-import { parseMountOptions } from '../../../src/config/mount-options.js';
-import { readDefinition } from '../../../src/config/pool-definition.js';
+import { foldersOf, ownUid, poolPaths } from '../../../src/pool/config/folders.js';
+import { parseMountOptions } from '../../../src/pool/config/mount-options.js';
+import { readDefinition } from '../../../src/pool/config/pool-definition.js';
 import { Daemon } from '../../../src/daemon/daemon.js';
-import type { AuditPage } from '../../../src/monitoring/api/audit-page.js';
+import type { AuditPage } from '../../../src/admin/monitoring/api/audit-page.js';
 import { TestPool, until, type Teardown } from '../../support/pool.js';
 
 export interface Reply {

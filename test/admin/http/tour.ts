@@ -6,7 +6,7 @@ import { must } from '../../../src/base/assert.js';
 import { systemClock, systemRandom } from '../../../src/base/async/clock.js';
 import type { AdminClient } from '../../../src/admin/http/client.js';
 import type { InputOf } from '../../../src/admin/operations.js';
-import { newRepositoryKey } from '../../../src/backup/repository/keys.js';
+import { newRepositoryKey } from '../../../src/copies/backup/repository/keys.js';
 import { CLIENT, FakeProvider } from '../../frontend/s3/sso/fake-provider.js';
 import { type TestPool, until } from '../../support/pool.js';
 import { archiveOf } from '../accounts/minio-archive.js';

@@ -1,7 +1,7 @@
 /** Repeating timers never overlap their rounds, and end when cancelled. */
 import t from 'tap';
 import { repeatEvery } from '../../../src/base/async/repeat-every.js';
-import { ManualClock } from '../../disk/manual-clock.js';
+import { ManualClock } from '../../data/disk/manual-clock.js';
 
 t.test('a pause begins when the round has ended, and none follows a cancel during a round', async (t) => {
   const clock = new ManualClock();

@@ -3,7 +3,7 @@ import t from 'tap';
 import { OperatingError } from '../../../src/base/errors.js';
 import { Supervisor } from '../../../src/base/tasks/supervisor.js';
 import type { Gate, TaskSpec } from '../../../src/base/tasks/task.js';
-import { ManualClock } from '../../disk/manual-clock.js';
+import { ManualClock } from '../../data/disk/manual-clock.js';
 
 const broken = new OperatingError('EIO', 'broken');
 

@@ -9,7 +9,7 @@ import { join } from 'node:path';
 import { Command } from 'commander';
 import { ignoreFailure } from '../../../src/base/errors.js';
 import { MERGE_RUNS } from '../../../src/cluster/log/limits.js';
-import { openPartitionReplica } from '../../../src/node/partition/follow.js';
+import { openPartitionReplica } from '../../../src/cluster/node/partition/follow.js';
 import type { Pool } from '../../../src/pool/pool.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
 import { putObject, type TestPartition } from '../../support/cluster/partition.js';

@@ -7,7 +7,7 @@ import { Command, Option } from 'commander';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
 import { History } from '../../support/cluster/rig/load.js';
 import { PORTS, Rig, type Host } from '../../support/cluster/rig/rig.js';
-import type { StoreKind } from '../../disk/s3/test-store.js';
+import type { StoreKind } from '../../data/disk/s3/test-store.js';
 import { sleep, type Teardown } from '../../support/pool.js';
 import { kill, run } from '../../support/run.js';
 import { S3Pool } from '../../support/s3-pool.js';

@@ -7,7 +7,7 @@ import { MiB } from '../../../src/base/limits.js';
 import { lacking } from '../../support/place.js';
 import { run } from '../../support/run.js';
 import { lacksS3Program } from '../../support/s3-programs.js';
-import { lacksSshd } from '../../backup/ssh/sshd.js';
+import { lacksSshd } from '../../copies/backup/ssh/sshd.js';
 import { longOnly } from '../../support/tier.js';
 import type { BackupSample } from './backup.js';
 import { leftovers, noRoot, place } from '../subjects/leftovers.js';

@@ -16,7 +16,7 @@ import { mainProgram, sleep, TestPool, type Teardown } from '../../support/pool.
 import { run } from '../../support/run.js';
 import { lacksS3Program } from '../../support/s3-programs.js';
 import { withTeardown } from '../subjects/teardown.js';
-import { lacksSshd, TestSshd } from '../../backup/ssh/sshd.js';
+import { lacksSshd, TestSshd } from '../../copies/backup/ssh/sshd.js';
 import { markdownTable } from '../reports/markdown.js';
 import { BUCKET, Peer } from '../s3/servers.js';
 

@@ -7,7 +7,7 @@ import { dirname, join } from 'node:path';
 import { parseArgs } from 'node:util';
 import { MiB } from '../../../src/base/limits.js';
 import { packageRoot } from '../../../src/base/package-root.js';
-import { migrate } from '../../migration/support.js';
+import { migrate } from '../../copies/migration/support.js';
 import type { Teardown } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 import { S3Pool, type Credentials } from '../../support/s3-pool.js';

@@ -4,7 +4,7 @@ import { systemClock } from '../../../src/base/async/clock.js';
 import { Authoriser } from '../../../src/frontend/s3/access/authoriser.js';
 import { demandOnObject } from '../../../src/frontend/s3/calls/access.js';
 import type { Call } from '../../../src/frontend/s3/calls/call.js';
-import { BucketRig } from '../../objects/fixture.js';
+import { BucketRig } from '../../engine/objects/fixture.js';
 import type { Teardown } from '../../support/pool.js';
 import { S3Pool } from '../../support/s3-pool.js';
 import { median } from '../reports/report.js';

@@ -7,11 +7,11 @@ import { shellWord } from '../../../src/base/printable.js';
 import { buildProgram } from '../../../src/cli/program.js';
 import { Output, typedPaths } from '../../../src/cli/shared/output.js';
 import { barLine, type Progress } from '../../../src/cli/shared/progress.js';
-import { foldersOf } from '../../../src/config/folders.js';
-import { reasonWithoutPath } from '../../../src/monitoring/api/status-report.js';
-import { journalLine } from '../../../src/process/logger.js';
-import { nativeError } from '../../../src/disk/device/native-error.js';
-import { RELEASED_JOB_FIELDS } from '../../../src/monitoring/api/json.js';
+import { foldersOf } from '../../../src/pool/config/folders.js';
+import { reasonWithoutPath } from '../../../src/admin/monitoring/api/status-report.js';
+import { journalLine } from '../../../src/pool/process/logger.js';
+import { nativeError } from '../../../src/data/disk/device/native-error.js';
+import { RELEASED_JOB_FIELDS } from '../../../src/admin/monitoring/api/json.js';
 
 const NAME = 'a\x1b[8m\x1b[31m\x1b]0;t\x07\nFORGED\r\x7f\x9b\u202e\u2028é';
 const SHOWN = 'a\\x1b[8m\\x1b[31m\\x1b]0;t\\x07\\nFORGED\\x0d\\x7f\\xc2\\x9b\\xe2\\x80\\xae\\xe2\\x80\\xa8é';

@@ -10,7 +10,7 @@ import { connectEtcd } from '../../../src/cluster/etcd/connect.js';
 import { fencedLeadership } from '../../../src/cluster/etcd/fenced-leadership.js';
 import { ETCD_REREAD_MS } from '../../../src/cluster/limits.js';
 import { fencedStores } from '../../../src/cluster/log/guarded-stores.js';
-import { MemoryStores } from '../../disk/object/memory-store.js';
+import { MemoryStores } from '../../data/disk/object/memory-store.js';
 import { longOnly } from '../../support/tier.js';
 import { lacksEtcd, TestEtcd } from '../../support/cluster/etcd.js';
 

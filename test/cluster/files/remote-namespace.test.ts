@@ -25,7 +25,7 @@ import {
   ROOT,
   writeFile,
   type Pool,
-} from '../../namespace/fixture.js';
+} from '../../engine/namespace/fixture.js';
 
 /** A partition whose leader the test replaces. */
 class Partition {

@@ -15,7 +15,7 @@ import { continuesReplica, restore } from '../../../src/cluster/log/restore.js';
 import { chainsOf, dueMerges } from '../../../src/cluster/log/run-chains.js';
 import { mergedContent, type RunContent } from '../../../src/cluster/log/run-rows.js';
 import { RunStores, type RunStoresOptions } from '../../../src/cluster/log/run-stores.js';
-import { MemoryStores } from '../../disk/object/memory-store.js';
+import { MemoryStores } from '../../data/disk/object/memory-store.js';
 import { MemoryWorkingReplica } from '../../support/simulated/memory-replica.js';
 
 type Rows = Record<string, string | undefined>;

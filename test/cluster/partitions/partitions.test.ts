@@ -7,7 +7,7 @@ import { prefixEnd } from '../../../src/cluster/api/key-value.js';
 import { BUCKETS_PREFIX } from '../../../src/cluster/api/keys.js';
 import { bytesOf, codeOf } from '../../frontend/s3/operations/fixture.js';
 import { KEY, until, USER } from '../../frontend/s3/server-rig.js';
-import { owner } from '../../objects/fixture.js';
+import { owner } from '../../engine/objects/fixture.js';
 import { lacksEtcd, TestEtcd } from '../../support/cluster/etcd.js';
 import { RoutingRig, selfSigned, type RoutingRigOptions } from '../../support/cluster/routing-rig.js';
 import { askHost } from '../../admin/ask.js';

@@ -2,12 +2,12 @@
 import { setTimeout } from 'node:timers/promises';
 import { must } from '../../../src/base/assert.js';
 import type { BucketRanges } from '../../../src/cluster/ranges/bucket-ranges.js';
-import type { VersioningChange } from '../../../src/namespace/api/object-store.js';
+import type { VersioningChange } from '../../../src/engine/namespace/api/object-store.js';
 import { USER } from '../../frontend/s3/server-rig.js';
-import { checkRows } from '../../namespace/check.js';
-import type { Pool, Test } from '../../namespace/fixture.js';
-import { settleLoans } from '../../partitioning/loans/rig.js';
-import { BucketRig, owner } from '../../objects/fixture.js';
+import { checkRows } from '../../engine/namespace/check.js';
+import type { Pool, Test } from '../../engine/namespace/fixture.js';
+import { settleLoans } from '../../engine/partitioning/loans/rig.js';
+import { BucketRig, owner } from '../../engine/objects/fixture.js';
 import type { TestEtcd } from '../../support/cluster/etcd.js';
 import { RoutingRig, type RoutingRigOptions } from '../../support/cluster/routing-rig.js';
 

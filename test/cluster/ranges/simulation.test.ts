@@ -1,6 +1,6 @@
 /** Runs moves and splits under faults with many seeds, and shows that the world notices when a guard is removed. */
 import t from 'tap';
-import { SplitBuckets } from '../../../src/namespace/transactions/split-buckets.js';
+import { SplitBuckets } from '../../../src/engine/namespace/transactions/split-buckets.js';
 import { byTier } from '../../support/tier.js';
 import { World } from './world.js';
 

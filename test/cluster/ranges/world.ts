@@ -13,12 +13,12 @@ import { fencedLeadership } from '../../../src/cluster/etcd/fenced-leadership.js
 import { BucketMap, partitionIn } from '../../../src/cluster/partitions/bucket-map.js';
 import { rebuiltMap } from '../../../src/cluster/partitions/rebuilt-map.js';
 import { BucketRanges } from '../../../src/cluster/ranges/bucket-ranges.js';
-import { Collector } from '../../../src/durability/space/collector.js';
-import type { LogEntry } from '../../../src/quorum/api/state-machine.js';
-import { check } from '../../../src/durability/check/check.js';
-import { openPool, rowsByTable, type Pool } from '../../namespace/fixture.js';
-import { MemoryStorage } from '../../namespace/memory-storage.js';
-import { BucketRig, owner } from '../../objects/fixture.js';
+import { Collector } from '../../../src/engine/durability/space/collector.js';
+import type { LogEntry } from '../../../src/metadata/quorum/api/state-machine.js';
+import { check } from '../../../src/engine/durability/check/check.js';
+import { openPool, rowsByTable, type Pool } from '../../engine/namespace/fixture.js';
+import { MemoryStorage } from '../../engine/namespace/memory-storage.js';
+import { BucketRig, owner } from '../../engine/objects/fixture.js';
 import { ProcessClock, VirtualTime } from '../../simulation/world/virtual-time.js';
 import { findViolation, type Action, type Operation } from '../../support/cluster/linearizability.js';
 import { ModelClient, ModelEtcd } from '../log/model-etcd.js';

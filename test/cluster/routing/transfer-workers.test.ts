@@ -8,10 +8,10 @@ import { TransferWorkers } from '../../../src/cluster/routing/transfer-workers.j
 import { channelOver, type TransferCalls } from '../../../src/frontend/s3/direct/protocol.js';
 import { SILENCE_CHECK_MS } from '../../../src/frontend/s3/workers/limits.js';
 import type { LaunchedWorker } from '../../../src/frontend/s3/workers/worker-process.js';
-import { launchWorker } from '../../../src/process/launch-worker.js';
+import { launchWorker } from '../../../src/pool/process/launch-worker.js';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
-import { ManualClock } from '../../disk/manual-clock.js';
+import { ManualClock } from '../../data/disk/manual-clock.js';
 
 t.test('transfer workers', async (t) => {
   const [folder, clock] = [await mkdtemp(join(tmpdir(), 'ostraka-')), new ManualClock()];

@@ -1,5 +1,5 @@
 /** Loaded into a daemon by bugs.test.ts. It makes the store of a blob that begins with "bug!" fail with a TypeError. */
-import { BlobWriter } from '../../../src/namespace/content/blob-writer.js';
+import { BlobWriter } from '../../../src/engine/namespace/content/blob-writer.js';
 
 // eslint-disable-next-line @typescript-eslint/unbound-method -- It is called with its object below.
 const { store } = BlobWriter.prototype;

@@ -7,7 +7,7 @@ import t from 'tap';
 import { appendFile, open, readFile, rename, writeFile } from 'node:fs/promises';
 import { release } from 'node:os';
 import { must } from '../../../src/base/assert.js';
-import { pattern } from '../../namespace/fixture.js';
+import { pattern } from '../../engine/namespace/fixture.js';
 import { TestPool, until } from '../../support/pool.js';
 
 /** Whole pages: appending to half a page may have to read it, which is not what fails here. */

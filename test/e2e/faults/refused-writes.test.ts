@@ -8,7 +8,7 @@ import { constants, release } from 'node:os';
 import { join } from 'node:path';
 import { ignoreFailure } from '../../../src/base/errors.js';
 import { MiB } from '../../../src/base/limits.js';
-import { pattern } from '../../namespace/fixture.js';
+import { pattern } from '../../engine/namespace/fixture.js';
 import { TestPool, until } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 

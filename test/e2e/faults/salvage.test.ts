@@ -2,13 +2,13 @@
 import { readFile, writeFile } from 'node:fs/promises';
 import t from 'tap';
 import { nativeEnvironment } from '../../../src/pool/environment.js';
-import { foldersOf } from '../../../src/config/folders.js';
-import { readDefinition } from '../../../src/config/pool-definition.js';
+import { foldersOf } from '../../../src/pool/config/folders.js';
+import { readDefinition } from '../../../src/pool/config/pool-definition.js';
 import { openPool } from '../../../src/pool/open-pool.js';
-import { recordVerdict } from '../../../src/durability/survey/parity.js';
-import { decodeLocationRow } from '../../../src/index/schema/blob-rows.js';
-import { tableRange, TABLES } from '../../../src/index/schema/tables.js';
-import { decodeLocation } from '../../../src/storage/format/location-codec.js';
+import { recordVerdict } from '../../../src/engine/durability/survey/parity.js';
+import { decodeLocationRow } from '../../../src/metadata/index/schema/blob-rows.js';
+import { tableRange, TABLES } from '../../../src/metadata/index/schema/tables.js';
+import { decodeLocation } from '../../../src/data/storage/format/location-codec.js';
 import { TestPool } from '../../support/pool.js';
 import { dropDigests } from '../../support/records.js';
 

@@ -6,7 +6,7 @@ import t from 'tap';
 import type { DoctorReport, Point } from '../../../src/admin/doctor/report.js';
 import { must } from '../../../src/base/assert.js';
 import { MiB } from '../../../src/base/limits.js';
-import type { StatusReport } from '../../../src/monitoring/api/status-report.js';
+import type { StatusReport } from '../../../src/admin/monitoring/api/status-report.js';
 import { TestPool, until } from '../../support/pool.js';
 
 const WAIT_MS = 120_000;

@@ -2,7 +2,7 @@
 import { join } from 'node:path';
 import t from 'tap';
 import { packageRoot } from '../../../src/base/package-root.js';
-import { mountOptionWarnings } from '../../../src/config/mount-options.js';
+import { mountOptionWarnings } from '../../../src/pool/config/mount-options.js';
 import { shell } from '../../support/place.js';
 import { TestPool } from '../../support/pool.js';
 import { run } from '../../support/run.js';

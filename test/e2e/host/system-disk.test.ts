@@ -2,9 +2,9 @@
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
-import { foldersOf } from '../../../src/config/folders.js';
-import { readDefinition } from '../../../src/config/pool-definition.js';
-import { sharedPath } from '../../../src/config/shared-files.js';
+import { foldersOf } from '../../../src/pool/config/folders.js';
+import { readDefinition } from '../../../src/pool/config/pool-definition.js';
+import { sharedPath } from '../../../src/pool/config/shared-files.js';
 import { shell } from '../../support/place.js';
 import { exists, TestPool } from '../../support/pool.js';
 import { byTier, longOnly } from '../../support/tier.js';

@@ -4,9 +4,9 @@ import { readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Test } from 'tap';
 import { DeleteObjectCommand, PutObjectCommand } from '@aws-sdk/client-s3';
-import type { StatusReport } from '../../../src/monitoring/api/status-report.js';
-import { FaultyProxy } from '../../disk/s3/faulty-proxy.js';
-import { BUCKET, type TestStore } from '../../disk/s3/test-store.js';
+import type { StatusReport } from '../../../src/admin/monitoring/api/status-report.js';
+import { FaultyProxy } from '../../data/disk/s3/faulty-proxy.js';
+import { BUCKET, type TestStore } from '../../data/disk/s3/test-store.js';
 import { TestPool, until } from '../../support/pool.js';
 
 export class StorePool {

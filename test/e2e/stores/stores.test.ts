@@ -1,7 +1,7 @@
 /** Tests a pool whose disks are prefixes in another Ostraka pool. test/long/stores/ has the rest of its life. */
 import t from 'tap';
 import { inspectDisk } from '../../../src/pool/members/inspect.js';
-import { credentialsFile, TestStore } from '../../disk/s3/test-store.js';
+import { credentialsFile, TestStore } from '../../data/disk/s3/test-store.js';
 import { StorePool } from './store-pool.js';
 
 t.test('a pool of stores keeps its data without one of them, and says what its index survives', async (t) => {

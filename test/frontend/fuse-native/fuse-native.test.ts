@@ -11,7 +11,7 @@ import { Paths } from '../../../src/frontend/fuse-native/paths.js';
 import { modifiedMs } from '../../../src/frontend/fuse-native/record.js';
 import { lengthOf, nameOf, statfsNumbers, statNumbers, textOf, timeOf } from '../../../src/frontend/fuse-native/values.js';
 import { isStaleMount } from '../../../src/frontend/fuse/stale-mount.js';
-import type { Namespace } from '../../../src/namespace/api/namespace.js';
+import type { Namespace } from '../../../src/engine/namespace/api/namespace.js';
 import { until } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 import { cannotMount, MemoryDaemon } from '../daemon.js';

@@ -5,7 +5,7 @@ import { OperatingError } from '../../../src/base/errors.js';
 import { BRIEF_REQUESTS_MAX } from '../../../src/frontend/fuse/front-end.js';
 import { Opcode } from '../../../src/frontend/fuse/wire/protocol.js';
 import { FUSE_REQUESTS_MAX, FUSE_WRITE_BYTES_MAX } from '../../../src/frontend/limits.js';
-import type { Attributes } from '../../../src/namespace/api/namespace.js';
+import type { Attributes } from '../../../src/engine/namespace/api/namespace.js';
 import { settled } from './fake-channel.js';
 import { bench, errno, message, name, words } from './front-end-bench.js';
 import { MemoryNamespace } from '../memory-namespace.js';

@@ -12,9 +12,9 @@ import type { S3Server, S3ServerOptions } from '../../../src/frontend/s3/api/ser
 import { Hasher } from '../../../src/frontend/s3/hashing/hasher.js';
 import { listen } from '../../../src/frontend/s3/http/listener.js';
 import { startS3Server } from '../../../src/frontend/s3/server.js';
-import { ManualClock } from '../../disk/manual-clock.js';
-import type { Test } from '../../namespace/fixture.js';
-import { BucketRig } from '../../objects/fixture.js';
+import { ManualClock } from '../../data/disk/manual-clock.js';
+import type { Test } from '../../engine/namespace/fixture.js';
+import { BucketRig } from '../../engine/objects/fixture.js';
 
 process.env.AWS_EC2_METADATA_DISABLED = 'true';
 process.env.AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED = 'true';

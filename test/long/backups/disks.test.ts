@@ -3,7 +3,7 @@ import { readdir, rename, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
 import { MiB } from '../../../src/base/limits.js';
-import { readDefinition } from '../../../src/config/pool-definition.js';
+import { readDefinition } from '../../../src/pool/config/pool-definition.js';
 import { until, type TestPool } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 import { describeTree, differences, randomFile } from '../../support/tree.js';

@@ -2,7 +2,7 @@
 import { basename } from 'node:path';
 import t from 'tap';
 import { MiB } from '../../../src/base/limits.js';
-import { PACK_BYTES } from '../../../src/backup/limits.js';
+import { PACK_BYTES } from '../../../src/copies/backup/limits.js';
 import { describeTree, randomFile } from '../../support/tree.js';
 import { copiesOf, COPY, Pair, reaches, skip, writeMany } from './rig.js';
 

@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { MiB } from '../../../src/base/limits.js';
-import { killAllIn } from '../../disk/s3/test-store.js';
+import { killAllIn } from '../../data/disk/s3/test-store.js';
 import { Network, type NetworkHost } from '../../support/cluster/rig/network.js';
 import { leaveNothing } from '../../support/janitor.js';
 import { run } from '../../support/run.js';

@@ -2,7 +2,7 @@
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
-import { lacksSshd, TestSshd } from '../../backup/ssh/sshd.js';
+import { lacksSshd, TestSshd } from '../../copies/backup/ssh/sshd.js';
 import { cannotBoot, Container } from '../../support/container.js';
 import { exists, mainProgram, TestPool, until } from '../../support/pool.js';
 import { run } from '../../support/run.js';

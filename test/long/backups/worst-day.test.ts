@@ -6,7 +6,7 @@ import { GetObjectCommand, PutObjectCommand } from '@aws-sdk/client-s3';
 import t from 'tap';
 import { packageRoot } from '../../../src/base/package-root.js';
 import type { Sheet } from '../../../src/admin/backups/sheet.js';
-import { BUCKET, TestStore } from '../../disk/s3/test-store.js';
+import { BUCKET, TestStore } from '../../data/disk/s3/test-store.js';
 import { shell } from '../../support/place.js';
 import { mainProgram, TestPool } from '../../support/pool.js';
 import { isClean, skip } from './rig.js';
@@ -27,7 +27,7 @@ t.test('the recovery sheet alone restores a store in which every pack is damaged
   await shell(
     `mkdir "$1"; cd "$1"; cp -a /usr/sbin /usr/share/doc "$2/node_modules" "$2/src" .
     ln src/README.md link; mkfifo fifo; truncate -s 50M sparse; echo end >>sparse; chown -R 1234:5678 src/base
-    setfacl -R -m u:4321:rX,d:g:8765:rx src/disk; setfattr -n user.note -v kept link; rsync -aHAXS ./ "$3/"`,
+    setfacl -R -m u:4321:rX,d:g:8765:rx src/data/disk; setfattr -n user.note -v kept link; rsync -aHAXS ./ "$3/"`,
     [tree, packageRoot, nas.mountpoint],
     { limitMs },
   );

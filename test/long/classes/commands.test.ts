@@ -2,9 +2,9 @@
 import t from 'tap';
 import { mkdir, readFile, rm, stat, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
-import type { StatusReport } from '../../../src/monitoring/api/status-report.js';
-import { SUPERBLOCK_FILE } from '../../../src/disk/identity/superblock.js';
-import { QUORUM_DIRECTORY } from '../../../src/quorum/format/voter-format.js';
+import type { StatusReport } from '../../../src/admin/monitoring/api/status-report.js';
+import { SUPERBLOCK_FILE } from '../../../src/data/disk/identity/superblock.js';
+import { QUORUM_DIRECTORY } from '../../../src/metadata/quorum/format/voter-format.js';
 import { TestPool, until } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 import { differences, digests, randomFile } from '../../support/tree.js';

@@ -4,7 +4,7 @@ import * as v from 'valibot';
 import { AdminClient } from '../../../src/admin/http/client.js';
 import { operations } from '../../../src/admin/operations.js';
 import { must } from '../../../src/base/assert.js';
-import type { ConsoleReport } from '../../../src/monitoring/api/server-report.js';
+import type { ConsoleReport } from '../../../src/admin/monitoring/api/server-report.js';
 import { EncryptedCluster, NAME, NODES } from '../../support/cluster/encrypted-cluster.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
 import { until } from '../../support/pool.js';

@@ -1,7 +1,7 @@
 /** Tests the console, /healthz and /metrics on a node that leads nothing, and on the leader. */
 import { get } from 'node:http';
 import t from 'tap';
-import type { ConsoleReport } from '../../../src/monitoring/api/server-report.js';
+import type { ConsoleReport } from '../../../src/admin/monitoring/api/server-report.js';
 import { TOKEN_HEADER, type SignInAnswer } from '../../../src/frontend/console/api/messages.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
 import { EncryptedCluster, NAME, NODES } from '../../support/cluster/encrypted-cluster.js';

@@ -7,7 +7,7 @@ import { join } from 'node:path';
 import { GetObjectCommand, PutObjectCommand } from '@aws-sdk/client-s3';
 import t from 'tap';
 import { s3ClientOf } from '../../support/cluster/rig/load.js';
-import { environmentIn, killAllIn } from '../../disk/s3/test-store.js';
+import { environmentIn, killAllIn } from '../../data/disk/s3/test-store.js';
 import { leaveNothing, pidsOf } from '../../support/janitor.js';
 import { mainProgram, until } from '../../support/pool.js';
 import { run } from '../../support/run.js';

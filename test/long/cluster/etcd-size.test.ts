@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { KiB, MiB } from '../../../src/base/limits.js';
-import { poolPaths } from '../../../src/config/folders.js';
+import { poolPaths } from '../../../src/pool/config/folders.js';
 import type { Pool } from '../../../src/pool/pool.js';
 import { lacksEtcd, TestEtcd } from '../../support/cluster/etcd.js';
 import { getObject, intercepted, putObject, TestPartition, until } from '../../support/cluster/partition.js';

@@ -6,7 +6,7 @@ import { CopyObjectCommand, ListBucketsCommand, PutObjectCommand } from '@aws-sd
 import t from 'tap';
 import type { BucketReport } from '../../../src/admin/buckets/reports.js';
 import { must } from '../../../src/base/assert.js';
-import type { StatusReport } from '../../../src/monitoring/api/status-report.js';
+import type { StatusReport } from '../../../src/admin/monitoring/api/status-report.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
 import { CLUSTER, loopbackCluster, LoopbackNode } from '../../support/cluster/loopback-cluster.js';
 import { Writer } from '../../support/cluster/writer.js';

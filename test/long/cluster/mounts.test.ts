@@ -8,7 +8,7 @@ import { MiB } from '../../../src/base/limits.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
 import { CLUSTER, loopbackCluster, type LoopbackNode } from '../../support/cluster/loopback-cluster.js';
 import { s3ClientOf } from '../../support/cluster/rig/load.js';
-import { pattern } from '../../namespace/fixture.js';
+import { pattern } from '../../engine/namespace/fixture.js';
 import { cannotRun } from '../../posix/targets.js';
 import { pidsOf } from '../../support/janitor.js';
 import { until } from '../../support/pool.js';

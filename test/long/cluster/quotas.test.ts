@@ -1,7 +1,7 @@
 /** Tests that quotas hold across the partitions of a real cluster, and after its leaders have moved. */
 import t from 'tap';
-import type { QuotaUsage } from '../../../src/monitoring/api/quota-report.js';
-import type { StatusReport } from '../../../src/monitoring/api/status-report.js';
+import type { QuotaUsage } from '../../../src/admin/monitoring/api/quota-report.js';
+import type { StatusReport } from '../../../src/admin/monitoring/api/status-report.js';
 import { bytesOf, codeOf } from '../../frontend/s3/operations/fixture.js';
 import { EncryptedCluster, NAME } from '../../support/cluster/encrypted-cluster.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';

@@ -4,7 +4,7 @@ import { randomBytes } from 'node:crypto';
 import { must } from '../../../src/base/assert.js';
 import { findRegistry } from '../../../src/cluster/registry/registry.js';
 import type { CheckResult } from '../../../src/pool/jobs/check-job.js';
-import { planClusterRecovery, recoverCluster, type PartitionPlan } from '../../../src/node/partition/recover-cluster.js';
+import { planClusterRecovery, recoverCluster, type PartitionPlan } from '../../../src/cluster/node/partition/recover-cluster.js';
 import { lacksEtcd, TestEtcd } from '../../support/cluster/etcd.js';
 import { getObject, putObject, runJob, storeAddress, TestPartition, until } from '../../support/cluster/partition.js';
 

@@ -5,11 +5,11 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { CreateBucketCommand, GetObjectCommand, PutObjectCommand } from '@aws-sdk/client-s3';
 import t from 'tap';
-import type { StatusReport } from '../../../src/monitoring/api/status-report.js';
+import type { StatusReport } from '../../../src/admin/monitoring/api/status-report.js';
 import { lacksEtcd, TestEtcd } from '../../support/cluster/etcd.js';
 import { CLUSTER, LoopbackNode } from '../../support/cluster/loopback-cluster.js';
 import { s3ClientOf } from '../../support/cluster/rig/load.js';
-import { freePort, killAllIn, TestStore } from '../../disk/s3/test-store.js';
+import { freePort, killAllIn, TestStore } from '../../data/disk/s3/test-store.js';
 import { leaveNothing } from '../../support/janitor.js';
 import type { NewKeyReport } from '../../../src/admin/accounts/reports.js';
 

@@ -2,7 +2,7 @@
 import t from 'tap';
 import type { BucketReport } from '../../../src/admin/buckets/reports.js';
 import type { ProviderReport } from '../../../src/admin/sso/settings.js';
-import type { ConsoleReport } from '../../../src/monitoring/api/server-report.js';
+import type { ConsoleReport } from '../../../src/admin/monitoring/api/server-report.js';
 import { needsChromium, openBrowser } from '../../e2e/console/rig.js';
 import { codeOf } from '../../frontend/s3/operations/fixture.js';
 import { replyOf } from '../../frontend/s3/sts/fixture.js';

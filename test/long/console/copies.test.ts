@@ -1,7 +1,7 @@
 /** Shows backups and mirrors on the console's overview. The test adds their reports to the status of a real pool. */
 import t from 'tap';
 import { checkAccessibility, ConsoleRig, needsChromium, screenshots } from '../../e2e/console/rig.js';
-import { sampleCopies } from '../../monitoring/copies.js';
+import { sampleCopies } from '../../admin/monitoring/copies.js';
 import { TestPool } from '../../support/pool.js';
 
 t.test('the overview shows the state of each copy', { ...needsChromium, timeout: 300_000 }, async (t) => {

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { unzipSync } from 'fflate';
 import t from 'tap';
 import { MiB } from '../../../src/base/limits.js';
-import { lacksSshd, TestSshd } from '../../backup/ssh/sshd.js';
+import { lacksSshd, TestSshd } from '../../copies/backup/ssh/sshd.js';
 import { button, choose, dialog, download, entry } from '../../e2e/console/files-page.js';
 import { checkAccessibility, ConsoleRig, needsChromium, screenshots, visit } from '../../e2e/console/rig.js';
 import { TestPool } from '../../support/pool.js';

@@ -6,7 +6,7 @@ import type { Locator, Page } from 'playwright-core';
 import t, { type Test } from 'tap';
 import { button, choose, dialog, download, entry } from '../../e2e/console/files-page.js';
 import { checkAccessibility, ConsoleRig, needsChromium, screenshots } from '../../e2e/console/rig.js';
-import { lacksMailServer, startMailServer } from '../../monitoring/alerts/mail-server.js';
+import { lacksMailServer, startMailServer } from '../../admin/monitoring/alerts/mail-server.js';
 import { exists, TestPool, until } from '../../support/pool.js';
 
 const VIEWPORTS = { desktop: { width: 1360, height: 900 }, phone: { width: 390, height: 800 } };

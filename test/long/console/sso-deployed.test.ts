@@ -7,7 +7,7 @@ import type { AddressInfo } from 'node:net';
 import { join } from 'node:path';
 import { ListBucketsCommand } from '@aws-sdk/client-s3';
 import t, { type Test } from 'tap';
-import type { ConsoleReport } from '../../../src/monitoring/api/server-report.js';
+import type { ConsoleReport } from '../../../src/admin/monitoring/api/server-report.js';
 import { needsChromium, openBrowser } from '../../e2e/console/rig.js';
 import { CLIENT, FakeProvider } from '../../frontend/s3/sso/fake-provider.js';
 import { RealProvider, signInAs } from '../../frontend/s3/sso/real-provider.js';

@@ -7,7 +7,7 @@ import { watch } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { exitCodes } from '../../../src/cli/shared/exit-codes.js';
-import { SUPERBLOCK_FILE } from '../../../src/disk/identity/superblock.js';
+import { SUPERBLOCK_FILE } from '../../../src/data/disk/identity/superblock.js';
 import { mainProgram } from '../../support/pool.js';
 import { kill } from '../../support/run.js';
 import { MixedPool } from './mixed-pool.js';

@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { must } from '../../../src/base/assert.js';
 import { KiB, MiB } from '../../../src/base/limits.js';
 import { ControlClient } from '../../../src/admin/socket/control-client.js';
-import type { StatusReport } from '../../../src/monitoring/api/status-report.js';
+import type { StatusReport } from '../../../src/admin/monitoring/api/status-report.js';
 import { TestPool, until, type PoolOptions, type Teardown } from '../../support/pool.js';
 import { describeTree, differences } from '../../support/tree.js';
 import type { ControlRequest } from '../../../src/admin/operations.js';

@@ -8,10 +8,10 @@ import { open, readdir, readFile, rm, stat, unlink } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { must, assert } from '../../../src/base/assert.js';
 import { seededRandom, type Random } from '../../../src/base/async/clock.js';
-import { openNativeDirectory } from '../../../src/disk/device/native-disk.js';
-import { readSuperblock } from '../../../src/disk/identity/superblock-file.js';
-import { readVoter } from '../../../src/quorum/files/voter-reader.js';
-import { logName } from '../../../src/quorum/format/voter-format.js';
+import { openNativeDirectory } from '../../../src/data/disk/device/native-disk.js';
+import { readSuperblock } from '../../../src/data/disk/identity/superblock-file.js';
+import { readVoter } from '../../../src/metadata/quorum/files/voter-reader.js';
+import { logName } from '../../../src/metadata/quorum/format/voter-format.js';
 import { TestPool, exists, sleep, until } from '../../support/pool.js';
 import { MixedPool } from './mixed-pool.js';
 

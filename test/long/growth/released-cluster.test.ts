@@ -11,7 +11,7 @@ import { join } from 'node:path';
 import { S3, type GetObjectCommandInput } from '@aws-sdk/client-s3';
 import t, { type Test } from 'tap';
 import { readCheckpoint } from '../../../src/cluster/log/checkpoint-record.js';
-import { BUCKET, killAllIn, TestStore } from '../../disk/s3/test-store.js';
+import { BUCKET, killAllIn, TestStore } from '../../data/disk/s3/test-store.js';
 import { lacksEtcd, TestEtcd } from '../../support/cluster/etcd.js';
 import { LoopbackNode } from '../../support/cluster/loopback-cluster.js';
 import { extract, fillStore, STORE_ADDRESS } from '../../support/golden.js';

@@ -4,7 +4,7 @@ import { randomBytes } from 'node:crypto';
 import { open, readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
-import type { ClusterStatus } from '../../../src/monitoring/api/whole-cluster.js';
+import type { ClusterStatus } from '../../../src/admin/monitoring/api/whole-cluster.js';
 import { BenchClient } from '../../bench/s3/client.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
 import { Machines } from '../../support/cluster/rig/machines.js';

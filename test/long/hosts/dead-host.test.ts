@@ -1,8 +1,8 @@
 /** A host dies, and nobody types a repair (I19). */
 import { lacksOwnNetwork } from '../../support/cluster/rig/own-network.js';
 import t from 'tap';
-import type { StatusReport } from '../../../src/monitoring/api/status-report.js';
-import type { ClusterStatus } from '../../../src/monitoring/api/whole-cluster.js';
+import type { StatusReport } from '../../../src/admin/monitoring/api/status-report.js';
+import type { ClusterStatus } from '../../../src/admin/monitoring/api/whole-cluster.js';
 import { BenchClient } from '../../bench/s3/client.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
 import { Machines } from '../../support/cluster/rig/machines.js';

@@ -5,7 +5,7 @@ import { readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
 import { exists } from '../../../src/base/owned-files.js';
-import type { ClusterReport } from '../../../src/monitoring/api/cluster-report.js';
+import type { ClusterReport } from '../../../src/admin/monitoring/api/cluster-report.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
 import { Machines } from '../../support/cluster/rig/machines.js';
 import { until } from '../../support/pool.js';

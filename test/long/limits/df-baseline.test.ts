@@ -4,7 +4,7 @@
  * files, and to its initial size once those are deleted too. `df` of the mount must follow, with no requirement on speed.
  *
  * The remaining small files are adjacent, because packs with scattered holes are repacked only every five minutes
- * (test/namespace/packing/repack.test.ts). The index and its log in `quorum/` shrink by their own rules and are counted separately.
+ * (test/engine/namespace/packing/repack.test.ts). The index and its log in `quorum/` shrink by their own rules and are counted separately.
  */
 import t from 'tap';
 import { mkdir, open, readdir, readFile, rm, stat, statfs, truncate, writeFile } from 'node:fs/promises';

@@ -5,11 +5,11 @@ import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { systemClock } from '../../../src/base/async/clock.js';
 import { KiB, MiB } from '../../../src/base/limits.js';
-import { SqliteReplicaStore } from '../../../src/index/sqlite/sqlite-durable.js';
-import { data, DIRECTORY, key } from '../../index/sqlite/durable-place.js';
-import { silent } from '../../index/engines.js';
-import { FolderDisk } from '../../index/folder-disk.js';
-import { applyFrom } from '../../index/runs.js';
+import { SqliteReplicaStore } from '../../../src/metadata/index/sqlite/sqlite-durable.js';
+import { data, DIRECTORY, key } from '../../metadata/index/sqlite/durable-place.js';
+import { silent } from '../../metadata/index/engines.js';
+import { FolderDisk } from '../../metadata/index/folder-disk.js';
+import { applyFrom } from '../../metadata/index/runs.js';
 import { TestPool, until } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 

@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { createServer, type IncomingMessage, type ServerResponse } from 'node:http';
 import type { AddressInfo } from 'node:net';
 import t from 'tap';
-import { migrate } from '../../migration/support.js';
+import { migrate } from '../../copies/migration/support.js';
 import { S3Pool } from '../../support/s3-pool.js';
 
 const CONTENT = 'hello';

@@ -9,13 +9,13 @@ import {
 } from '@aws-sdk/client-s3';
 import t from 'tap';
 import type { BucketReport } from '../../../src/admin/buckets/reports.js';
-import type { Migration } from '../../../src/migration/reports.js';
-import { ModelSource } from '../../migration/model-source.js';
-import { FaultyProxy, historiesOf } from '../../migration/support.js';
+import type { Migration } from '../../../src/copies/migration/reports.js';
+import { ModelSource } from '../../copies/migration/model-source.js';
+import { FaultyProxy, historiesOf } from '../../copies/migration/support.js';
 import { EncryptedCluster, NAME } from '../../support/cluster/encrypted-cluster.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
 import { until } from '../../support/pool.js';
-import { TestStore } from '../../disk/s3/test-store.js';
+import { TestStore } from '../../data/disk/s3/test-store.js';
 
 const BUCKETS = ['first', 'second'];
 

@@ -2,7 +2,7 @@
 import { CreateBucketCommand, CreateMultipartUploadCommand, PutObjectCommand } from '@aws-sdk/client-s3';
 import t from 'tap';
 import { checkAccessibility, ConsoleRig, needsChromium, screenshots, visit } from '../../e2e/console/rig.js';
-import { FaultyProxy, keysIn } from '../../migration/support.js';
+import { FaultyProxy, keysIn } from '../../copies/migration/support.js';
 import { TestPool } from '../../support/pool.js';
 import { S3Pool } from '../../support/s3-pool.js';
 

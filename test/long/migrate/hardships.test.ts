@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto';
 import { rename } from 'node:fs/promises';
 import * as s3 from '@aws-sdk/client-s3';
 import t from 'tap';
-import { FaultyProxy, historiesOf, migrate, settingsOf } from '../../migration/support.js';
+import { FaultyProxy, historiesOf, migrate, settingsOf } from '../../copies/migration/support.js';
 import { S3Pool } from '../../support/s3-pool.js';
 
 const [old, fresh] = await Promise.all([S3Pool.create(t, { mounted: false, disks: 3 }), S3Pool.create(t, { mounted: false, disks: 6 })]);

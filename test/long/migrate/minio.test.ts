@@ -7,7 +7,7 @@ import { dirname, join } from 'node:path';
 import * as s3 from '@aws-sdk/client-s3';
 import t, { type Test } from 'tap';
 import { Peer } from '../../bench/s3/servers.js';
-import { FaultyProxy, historiesOf, keysIn, migrate, settingsOf } from '../../migration/support.js';
+import { FaultyProxy, historiesOf, keysIn, migrate, settingsOf } from '../../copies/migration/support.js';
 import { mainProgram, until } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 import { S3Pool, type Credentials } from '../../support/s3-pool.js';

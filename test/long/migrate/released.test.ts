@@ -1,8 +1,8 @@
 /** Continues the migrations that release 0.3.0 has begun. OSTRAKA_RELEASE_0_3 can name a directory with a build of it. */
 import { DeleteObjectCommand, GetObjectCommand } from '@aws-sdk/client-s3';
 import t from 'tap';
-import { ModelSource, refusal } from '../../migration/model-source.js';
-import { keysIn, migrate } from '../../migration/support.js';
+import { ModelSource, refusal } from '../../copies/migration/model-source.js';
+import { keysIn, migrate } from '../../copies/migration/support.js';
 import { run } from '../../support/run.js';
 import { S3Pool } from '../../support/s3-pool.js';
 import { releasedProgram } from '../operations/release.js';

@@ -2,7 +2,7 @@
 import t from 'tap';
 import { open, readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { kindsOf, startWebhook } from '../../monitoring/alerts/rig.js';
+import { kindsOf, startWebhook } from '../../admin/monitoring/alerts/rig.js';
 import { TestPool, until } from '../../support/pool.js';
 import { randomFile } from '../../support/tree.js';
 

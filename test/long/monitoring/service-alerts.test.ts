@@ -1,7 +1,7 @@
 /** Tests alerts under a real systemd in a container: delivery from within the unit's sandbox, a crash, and a service that cannot start. */
 import t from 'tap';
 import { readFile } from 'node:fs/promises';
-import { eventsIn, kindsOf, startWebhook, writeScript } from '../../monitoring/alerts/rig.js';
+import { eventsIn, kindsOf, startWebhook, writeScript } from '../../admin/monitoring/alerts/rig.js';
 import { cannotBoot, Container } from '../../support/container.js';
 import { mainProgram, until } from '../../support/pool.js';
 

@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { must } from '../../../src/base/assert.js';
 import { exists, TestPool, until } from '../../support/pool.js';
 import { run } from '../../support/run.js';
-import { pattern } from '../../namespace/fixture.js';
+import { pattern } from '../../engine/namespace/fixture.js';
 
 const LOOP_BYTES = 256 * 1024 * 1024;
 

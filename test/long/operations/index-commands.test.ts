@@ -8,7 +8,7 @@ import { Readable } from 'node:stream';
 import { writeFileDurably } from '../../../src/pool/jobs/index-backup-job.js';
 import { mainProgram, sleep, TestPool } from '../../support/pool.js';
 import { run } from '../../support/run.js';
-import { pattern } from '../../namespace/fixture.js';
+import { pattern } from '../../engine/namespace/fixture.js';
 
 t.test('what a killed export left goes with the next one to the same file', async (t) => {
   const folder = t.testdir({ 'photos.4194305.new': 'killed', 'photos.1.new': 'under way', 'photos.old.new': 'mine' });

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import t from 'tap';
 import { MiB } from '../../../src/base/limits.js';
 import { filesIn, intact, LIMIT_MS, MARKED, Scene } from '../../pool/jobs/metadata-scene.js';
-import { flipBit, rot } from '../../index/rot.js';
+import { flipBit, rot } from '../../metadata/index/rot.js';
 import { until } from '../../support/pool.js';
 
 t.test('a start does not read the replicas; the background verification repairs them', async (test) => {

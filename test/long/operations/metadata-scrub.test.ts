@@ -3,7 +3,7 @@ import { readdirSync, readFileSync } from 'node:fs';
 import { mkdir, readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
-import { rot } from '../../index/rot.js';
+import { rot } from '../../metadata/index/rot.js';
 import { TestPool, until } from '../../support/pool.js';
 
 const NAMES = 300;

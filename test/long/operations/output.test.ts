@@ -5,11 +5,11 @@ import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { shellWord } from '../../../src/base/printable.js';
 import { snakeCase } from '../../../src/base/values/snake-case.js';
-import type { StatusReport } from '../../../src/monitoring/api/status-report.js';
+import type { StatusReport } from '../../../src/admin/monitoring/api/status-report.js';
 import { mainProgram, TestPool } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 import { randomFile } from '../../support/tree.js';
-import { RELEASED_JOB_FIELDS } from '../../../src/monitoring/api/json.js';
+import { RELEASED_JOB_FIELDS } from '../../../src/admin/monitoring/api/json.js';
 
 const MiB = 1024 ** 2;
 const NAME = 'a\x1b[8m\nFORGED\x9b\u202e';

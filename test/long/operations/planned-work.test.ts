@@ -3,7 +3,7 @@ import { randomBytes } from 'node:crypto';
 import { readdir, readFile, writeFile } from 'node:fs/promises';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
-import type { StatusReport } from '../../../src/monitoring/api/status-report.js';
+import type { StatusReport } from '../../../src/admin/monitoring/api/status-report.js';
 import { lacking } from '../../support/place.js';
 import { exists, mainProgram, TestPool, until } from '../../support/pool.js';
 import { run, type RunResult } from '../../support/run.js';

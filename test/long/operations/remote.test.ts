@@ -1,7 +1,7 @@
 /** Runs the commands that take several requests with `--endpoint`, and the commands on paths on a mounted and on a stopped pool. */
 import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import t from 'tap';
-import type { StatusReport } from '../../../src/monitoring/api/status-report.js';
+import type { StatusReport } from '../../../src/admin/monitoring/api/status-report.js';
 import { Place } from '../../cli/place.js';
 import { TestPool } from '../../support/pool.js';
 

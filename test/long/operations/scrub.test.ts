@@ -6,7 +6,7 @@ import t from 'tap';
 import { open, readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { seededRandom, type Random } from '../../../src/base/async/clock.js';
-import type { ScrubResult } from '../../../src/durability/scrub/scrub.js';
+import type { ScrubResult } from '../../../src/engine/durability/scrub/scrub.js';
 import { TestPool } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 import { differences, digests, randomFile, smallTree } from '../../support/tree.js';
@@ -14,7 +14,7 @@ import { differences, digests, randomFile, smallTree } from '../../support/tree.
 const MiB = 1024 ** 2;
 const BLOCK_BYTES = 4096;
 const FRAME_BYTES = 16_384;
-/** Of a record's header (src/storage/README.md). */
+/** Of a record's header (src/data/storage/README.md). */
 const SHARD_BYTES_AT = 72;
 
 interface Damage {

@@ -8,7 +8,7 @@ import { mkdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { must } from '../../../src/base/assert.js';
-import type { StatusReport } from '../../../src/monitoring/api/status-report.js';
+import type { StatusReport } from '../../../src/admin/monitoring/api/status-report.js';
 import { Container, cannotBoot, type Bind } from '../../support/container.js';
 import { cannotResend } from '../../support/place.js';
 import { TestPool, mainProgram, until, type Status, type Teardown } from '../../support/pool.js';

@@ -8,7 +8,7 @@ import { mkdtemp, readFile, rm, stat, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import t from 'tap';
-import type { FrontEndReport } from '../../../src/monitoring/api/front-end-report.js';
+import type { FrontEndReport } from '../../../src/admin/monitoring/api/front-end-report.js';
 import { packageRoot } from '../../../src/base/package-root.js';
 import { TestPool } from '../../support/pool.js';
 import { run } from '../../support/run.js';

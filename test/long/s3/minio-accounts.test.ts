@@ -7,7 +7,7 @@ import t from 'tap';
 import * as v from 'valibot';
 import { importReportSchema } from '../../../src/admin/accounts/reports.js';
 import { asMinioPolicy } from '../../../src/frontend/s3/policy/minio.js';
-import { TestStore } from '../../disk/s3/test-store.js';
+import { TestStore } from '../../data/disk/s3/test-store.js';
 import { run } from '../../support/run.js';
 import { S3Pool, type Credentials } from '../../support/s3-pool.js';
 import { lacksS3Program, s3Program } from '../../support/s3-programs.js';

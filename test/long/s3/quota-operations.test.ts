@@ -3,7 +3,7 @@ import { chmod, chown, mkdir, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { DeleteObjectCommand, PutObjectCommand } from '@aws-sdk/client-s3';
 import t from 'tap';
-import type { QuotaUsage } from '../../../src/monitoring/api/quota-report.js';
+import type { QuotaUsage } from '../../../src/admin/monitoring/api/quota-report.js';
 import { mainProgram } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 import { S3Pool } from '../../support/s3-pool.js';

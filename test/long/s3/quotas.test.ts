@@ -3,7 +3,7 @@ import { chmod, chown, mkdir, writeFile } from 'node:fs/promises';
 import { CopyObjectCommand, DeleteObjectCommand, PutObjectCommand, type S3Client } from '@aws-sdk/client-s3';
 import { createPresignedPost } from '@aws-sdk/s3-presigned-post';
 import t from 'tap';
-import type { QuotaUsage } from '../../../src/monitoring/api/quota-report.js';
+import type { QuotaUsage } from '../../../src/admin/monitoring/api/quota-report.js';
 import { checkAccessibility, ConsoleRig, needsChromium, screenshots, visit } from '../../e2e/console/rig.js';
 import { callSts } from '../../frontend/s3/sts/fixture.js';
 import { run } from '../../support/run.js';

@@ -6,7 +6,7 @@ import { mkdir, writeFile } from 'node:fs/promises';
 import { ListBucketsCommand, S3 } from '@aws-sdk/client-s3';
 import t from 'tap';
 import type { NewKeyReport } from '../../../src/admin/accounts/reports.js';
-import type { StatusReport } from '../../../src/monitoring/api/status-report.js';
+import type { StatusReport } from '../../../src/admin/monitoring/api/status-report.js';
 import { lacksEtcd } from '../../support/cluster/etcd.js';
 import { CLUSTER, loopbackCluster, type LoopbackNode } from '../../support/cluster/loopback-cluster.js';
 import { mainProgram, TestPool, until } from '../../support/pool.js';

@@ -4,7 +4,7 @@ import { chown, mkdir, open, readdir, readFile, stat, symlink, writeFile } from 
 import { createServer, type AddressInfo } from 'node:net';
 import { GetObjectCommand, PutObjectCommand, type S3Client } from '@aws-sdk/client-s3';
 import t from 'tap';
-import type { StatusReport } from '../../../src/monitoring/api/status-report.js';
+import type { StatusReport } from '../../../src/admin/monitoring/api/status-report.js';
 import { mainProgram, TestPool, until, type Teardown } from '../../support/pool.js';
 import { run, type RunResult } from '../../support/run.js';
 import { S3Pool } from '../../support/s3-pool.js';

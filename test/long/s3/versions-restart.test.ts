@@ -4,8 +4,8 @@ import { mkdir, stat, writeFile } from 'node:fs/promises';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { reachDaemon } from '../../../src/admin/socket/control-client.js';
-import { foldersOf } from '../../../src/config/folders.js';
-import { readDefinition } from '../../../src/config/pool-definition.js';
+import { foldersOf } from '../../../src/pool/config/folders.js';
+import { readDefinition } from '../../../src/pool/config/pool-definition.js';
 import { sleep, TestPool } from '../../support/pool.js';
 import type { VersionReport } from '../../../src/admin/versions/operations.js';
 

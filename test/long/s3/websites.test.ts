@@ -1,8 +1,8 @@
 /** Serves websites from a real daemon and a real cluster, and sets one up in the console. */
 import { mkdir, writeFile } from 'node:fs/promises';
 import t from 'tap';
-import type { WebsiteServerReport } from '../../../src/monitoring/api/server-report.js';
-import type { StatusReport } from '../../../src/monitoring/api/status-report.js';
+import type { WebsiteServerReport } from '../../../src/admin/monitoring/api/server-report.js';
+import type { StatusReport } from '../../../src/admin/monitoring/api/status-report.js';
 import { checkAccessibility, ConsoleRig, needsChromium, screenshots, visit } from '../../e2e/console/rig.js';
 import { visitSite } from '../../frontend/s3/website/visit.js';
 import { EncryptedCluster, NAME } from '../../support/cluster/encrypted-cluster.js';

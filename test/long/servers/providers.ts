@@ -4,7 +4,7 @@ import { createServer, request, type IncomingHttpHeaders, type IncomingMessage, 
 import type { AddressInfo } from 'node:net';
 import { buffer } from 'node:stream/consumers';
 import { gunzipSync } from 'node:zlib';
-import { refusal, type Answer } from '../../migration/model-source.js';
+import { refusal, type Answer } from '../../copies/migration/model-source.js';
 import type { Teardown } from '../../support/pool.js';
 import { startMinio, type Server } from './servers.js';
 import type { Traits } from './suite.js';

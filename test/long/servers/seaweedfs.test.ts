@@ -2,8 +2,8 @@
 import * as s3 from '@aws-sdk/client-s3';
 import t from 'tap';
 import { systemClock } from '../../../src/base/async/clock.js';
-import { sourceKeys, withCurrentLast } from '../../../src/migration/listings.js';
-import { Source } from '../../../src/migration/source.js';
+import { sourceKeys, withCurrentLast } from '../../../src/copies/migration/listings.js';
+import { Source } from '../../../src/copies/migration/source.js';
 import { lacksS3Program } from '../../support/s3-programs.js';
 import { startSeaweedfs } from './servers.js';
 import { runSuite } from './suite.js';

@@ -3,7 +3,7 @@ import { mkdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import t, { type Test } from 'tap';
 import { buildTree, everythingIn } from '../../e2e/snapshots/tree.js';
-import { pattern } from '../../namespace/fixture.js';
+import { pattern } from '../../engine/namespace/fixture.js';
 import { TestPool } from '../../support/pool.js';
 
 const pool = await TestPool.create(t);

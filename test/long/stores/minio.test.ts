@@ -1,7 +1,7 @@
 /** Tests the S3 client, and the life of a pool, with MinIO as the store. */
 import t from 'tap';
-import { checkClient } from '../../disk/s3/client-suite.js';
-import { TestStore } from '../../disk/s3/test-store.js';
+import { checkClient } from '../../data/disk/s3/client-suite.js';
+import { TestStore } from '../../data/disk/s3/test-store.js';
 import { checkLife } from '../../e2e/stores/store-pool.js';
 import { lacksS3Program } from '../../support/s3-programs.js';
 

@@ -2,7 +2,7 @@
 import { randomBytes } from 'node:crypto';
 import t from 'tap';
 import { must } from '../../../src/base/assert.js';
-import { lastSearch } from '../../../src/index/schema/pool-rows.js';
+import { lastSearch } from '../../../src/metadata/index/schema/pool-rows.js';
 import type { Pool } from '../../../src/pool/pool.js';
 import { lacksEtcd, TestEtcd } from '../../support/cluster/etcd.js';
 import { getObject, putObject, runJob, TestPartition, until } from '../../support/cluster/partition.js';

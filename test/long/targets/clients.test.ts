@@ -2,8 +2,8 @@
 import { link, mkdir, rename, rm, writeFile } from 'node:fs/promises';
 import * as s3 from '@aws-sdk/client-s3';
 import t, { type Test } from 'tap';
-import { freePort } from '../../disk/s3/test-store.js';
-import { keysIn } from '../../migration/support.js';
+import { freePort } from '../../data/disk/s3/test-store.js';
+import { keysIn } from '../../copies/migration/support.js';
 import { lacking, shell } from '../../support/place.js';
 import { until } from '../../support/pool.js';
 import { run } from '../../support/run.js';

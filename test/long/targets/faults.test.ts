@@ -4,7 +4,7 @@ import { rm, writeFile } from 'node:fs/promises';
 import * as s3 from '@aws-sdk/client-s3';
 import t, { type Test } from 'tap';
 import { MiB } from '../../../src/base/limits.js';
-import { TestStore } from '../../disk/s3/test-store.js';
+import { TestStore } from '../../data/disk/s3/test-store.js';
 import { lacking } from '../../support/place.js';
 import { until } from '../../support/pool.js';
 import { run } from '../../support/run.js';

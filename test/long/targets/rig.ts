@@ -10,7 +10,7 @@ import { text } from 'node:stream/consumers';
 import * as s3 from '@aws-sdk/client-s3';
 import type { Test } from 'tap';
 import { inParallel } from '../../../src/base/async/in-parallel.js';
-import type { TargetReport } from '../../../src/targets/target-report.js';
+import type { TargetReport } from '../../../src/copies/targets/target-report.js';
 import { sleep, type TestPool, until } from '../../support/pool.js';
 import type { Credentials } from '../../support/s3-pool.js';
 import { s3Program } from '../../support/s3-programs.js';

@@ -4,7 +4,7 @@ import { seededRandom } from '../../../src/base/async/clock.js';
 import { FRAME_BYTES } from '../../../src/base/limits.js';
 import { nativeIo } from '../../../src/base/native/native-io.js';
 import { crc32c, encodeShard } from '../../support/simulated/reference-codec.js';
-import { frameSeed } from '../../../src/disk/device/stripe.js';
+import { frameSeed } from '../../../src/data/disk/device/stripe.js';
 
 const io = nativeIo();
 const none = (count: number): undefined[] => Array.from({ length: count }, () => undefined);

@@ -20,7 +20,7 @@ async function withFake(fault: string, expression: string): Promise<string> {
   const program = `
     import { readFileSync } from 'node:fs';
     import { nativeIo } from ${module('base/native/native-io')};
-    import { NativeStripeIo } from ${module('disk/device/native-stripe')};
+    import { NativeStripeIo } from ${module('data/disk/device/native-stripe')};
     import { encodeShard } from ${module('../test/support/simulated/reference-codec')};
     const io = nativeIo();
     if (!readFileSync('/proc/self/maps', 'utf8').includes(${JSON.stringify(folder)})) throw new Error('the stand-in was not loaded');

@@ -4,14 +4,14 @@ import { readdir, readFile as readFromDisk, rename } from 'node:fs/promises';
 import { join } from 'node:path';
 import t from 'tap';
 import { MiB } from '../../../src/base/limits.js';
-import { tableRange, TABLES } from '../../../src/index/schema/tables.js';
+import { tableRange, TABLES } from '../../../src/metadata/index/schema/tables.js';
 import { DedupStarter } from '../../../src/pool/jobs/dedup-starter.js';
 import { JobRunner } from '../../../src/pool/jobs/jobs.js';
 import { DEDUP_IDLE_MS, DEDUP_OVERDUE_MS } from '../../../src/pool/limits.js';
 import type { Pool } from '../../../src/pool/pool.js';
-import { ManualClock, settle } from '../../disk/manual-clock.js';
-import { dedup, savedBytes } from '../../rewriting/dedup/fixture.js';
-import * as memory from '../../namespace/fixture.js';
+import { ManualClock, settle } from '../../data/disk/manual-clock.js';
+import { dedup, savedBytes } from '../../engine/rewriting/dedup/fixture.js';
+import * as memory from '../../engine/namespace/fixture.js';
 import { until } from '../../support/pool.js';
 import { PoolRig, readFile, writeFile } from '../pool-rig.js';
 

@@ -3,9 +3,9 @@ import t from 'tap';
 import { systemClock } from '../../../src/base/async/clock.js';
 import { OperatingError } from '../../../src/base/errors.js';
 import { JobRunner } from '../../../src/pool/jobs/jobs.js';
-import type { JobContext, JobKind } from '../../../src/durability/jobs/job.js';
-import type { LogEntry } from '../../../src/quorum/api/state-machine.js';
-import { indexAfter } from '../../namespace/fixture.js';
+import type { JobContext, JobKind } from '../../../src/engine/durability/jobs/job.js';
+import type { LogEntry } from '../../../src/metadata/quorum/api/state-machine.js';
+import { indexAfter } from '../../engine/namespace/fixture.js';
 
 /** A job that counts to `steps`, one step each time that it is let. */
 class Counting implements JobKind {

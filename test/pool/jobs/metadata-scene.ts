@@ -5,10 +5,10 @@ import type { Test } from 'tap';
 import { must } from '../../../src/base/assert.js';
 import type { CheckResult } from '../../../src/pool/jobs/check-job.js';
 import type { Pool } from '../../../src/pool/pool.js';
-import type { FullScrubResult } from '../../../src/durability/metadata/full-scrub.js';
-import type { MetadataReport } from '../../../src/durability/metadata/report.js';
-import type { Job } from '../../../src/durability/jobs/progress.js';
-import { REPLICA_CHECK_BYTES_MAX } from '../../../src/index/limits.js';
+import type { FullScrubResult } from '../../../src/engine/durability/metadata/full-scrub.js';
+import type { MetadataReport } from '../../../src/engine/durability/metadata/report.js';
+import type { Job } from '../../../src/engine/durability/jobs/progress.js';
+import { REPLICA_CHECK_BYTES_MAX } from '../../../src/metadata/index/limits.js';
 import { until } from '../../support/pool.js';
 import { caller, PoolRig } from '../pool-rig.js';
 

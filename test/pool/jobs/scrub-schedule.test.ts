@@ -1,6 +1,6 @@
 /** Tests when the schedule starts a scrub. */
 import t from 'tap';
-import type { JobRun } from '../../../src/durability/jobs/progress.js';
+import type { JobRun } from '../../../src/engine/durability/jobs/progress.js';
 import { nextScrub, scrubSchedule } from '../../../src/pool/jobs/scrub-schedule.js';
 
 const DAY = 86_400;

@@ -6,13 +6,13 @@ import t from 'tap';
 import { must } from '../../../src/base/assert.js';
 import { KiB } from '../../../src/base/limits.js';
 import { OperatingError } from '../../../src/base/errors.js';
-import { MetadataAudit } from '../../../src/durability/metadata/metadata-audit.js';
+import { MetadataAudit } from '../../../src/engine/durability/metadata/metadata-audit.js';
 import { JobRunner } from '../../../src/pool/jobs/jobs.js';
 import { Services } from '../../../src/pool/jobs/services.js';
 import { systemClock } from '../../../src/base/async/clock.js';
-import { countEndangered, recordEndangered } from '../../../src/durability/survey/survey.js';
-import { DurabilityRig } from '../../durability/rig.js';
-import { ManualClock, settle } from '../../disk/manual-clock.js';
+import { countEndangered, recordEndangered } from '../../../src/engine/durability/survey/survey.js';
+import { DurabilityRig } from '../../engine/durability/rig.js';
+import { ManualClock, settle } from '../../data/disk/manual-clock.js';
 
 interface Running {
   readonly rig: DurabilityRig;

@@ -5,9 +5,9 @@ import { OperatingError } from '../../../src/base/errors.js';
 import { Supervisor } from '../../../src/base/tasks/supervisor.js';
 import { NO_SCHEDULE, timeName } from '../../../src/pool/jobs/snapshot-schedule.js';
 import { SnapshotScheduler } from '../../../src/pool/jobs/snapshot-scheduler.js';
-import { encodeSetting, settingKey } from '../../../src/index/schema/pool-rows.js';
-import type { Snapshot } from '../../../src/namespace/api/snapshots.js';
-import { indexAfter } from '../../namespace/fixture.js';
+import { encodeSetting, settingKey } from '../../../src/metadata/index/schema/pool-rows.js';
+import type { Snapshot } from '../../../src/engine/namespace/api/snapshots.js';
+import { indexAfter } from '../../engine/namespace/fixture.js';
 
 const HOUR = 3600;
 const DAY = 24 * HOUR;

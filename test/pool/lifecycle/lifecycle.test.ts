@@ -6,14 +6,14 @@ import { systemClock, type Clock } from '../../../src/base/async/clock.js';
 import { OperatingError } from '../../../src/base/errors.js';
 import { ruleOf, type RuleArguments } from '../../../src/cli/commands/s3/lifecycle.js';
 import type { LifecycleAction } from '../../../src/pool/lifecycle/lifecycle-report.js';
-import { DOUBT_MS } from '../../../src/namespace/transactions/clock-watch.js';
+import { DOUBT_MS } from '../../../src/engine/namespace/transactions/clock-watch.js';
 import { LifecycleService, RETRY_MS } from '../../../src/pool/lifecycle/lifecycle-service.js';
-import { LIFECYCLE_SETTING } from '../../../src/namespace/api/lifecycle.js';
+import { LIFECYCLE_SETTING } from '../../../src/engine/namespace/api/lifecycle.js';
 import { STEP_ITEMS } from '../../../src/frontend/s3/lifecycle/limits.js';
-import type { Bucket, ObjectStore } from '../../../src/namespace/api/object-store.js';
-import { ARCHIVE } from '../../rewriting/classes/fixture.js';
-import { O_WRONLY, root, writeFile } from '../../namespace/fixture.js';
-import { BucketRig, owner } from '../../objects/fixture.js';
+import type { Bucket, ObjectStore } from '../../../src/engine/namespace/api/object-store.js';
+import { ARCHIVE } from '../../engine/rewriting/classes/fixture.js';
+import { O_WRONLY, root, writeFile } from '../../engine/namespace/fixture.js';
+import { BucketRig, owner } from '../../engine/objects/fixture.js';
 import { askHost } from '../../admin/ask.js';
 
 /** Noon of day 0. A period of N days therefore ends when day N + 1 begins. */

@@ -1,6 +1,6 @@
 /** Tests the room that the rebuild of a dead disk needs in a pool with several classes (I19). */
 import t from 'tap';
-import type { Member } from '../../../src/disk/identity/membership.js';
+import type { Member } from '../../../src/data/disk/identity/membership.js';
 import { rebuildObstacles } from '../../../src/pool/members/rebuild-obstacles.js';
 
 const CLASSES = [

@@ -4,7 +4,7 @@
  */
 import { must } from '../../../src/base/assert.js';
 import type { Random } from '../../../src/base/async/clock.js';
-import type { AccountEdit, Accounts, AccountView } from '../../../src/namespace/api/accounts.js';
+import type { AccountEdit, Accounts, AccountView } from '../../../src/engine/namespace/api/accounts.js';
 import { PROVIDER } from '../../frontend/s3/sso/provider-row.js';
 import { expect } from '../violation.js';
 import { Session } from './session.js';

@@ -5,12 +5,12 @@
 import { must } from '../../../src/base/assert.js';
 import type { Random } from '../../../src/base/async/clock.js';
 import type { Pool } from '../../../src/pool/pool.js';
-import { locationIn } from '../../../src/durability/survey/rows.js';
-import type { Row } from '../../../src/index/api/index-store.js';
-import { classOf } from '../../../src/index/schema/class-rows.js';
-import { decodeExtent } from '../../../src/index/schema/extent-row.js';
-import { decodeInode, hasName, ROOT_INO } from '../../../src/index/schema/inode-row.js';
-import { parseExtentKey, parseNumberKey, TABLES } from '../../../src/index/schema/tables.js';
+import { locationIn } from '../../../src/engine/durability/survey/rows.js';
+import type { Row } from '../../../src/metadata/index/api/index-store.js';
+import { classOf } from '../../../src/metadata/index/schema/class-rows.js';
+import { decodeExtent } from '../../../src/metadata/index/schema/extent-row.js';
+import { decodeInode, hasName, ROOT_INO } from '../../../src/metadata/index/schema/inode-row.js';
+import { parseExtentKey, parseNumberKey, TABLES } from '../../../src/metadata/index/schema/tables.js';
 import type { Rows } from '../world/replicas.js';
 import type { ControlRequest, Verb } from '../../../src/admin/operations.js';
 

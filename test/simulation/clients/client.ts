@@ -4,8 +4,8 @@
  */
 import { must } from '../../../src/base/assert.js';
 import type { Random } from '../../../src/base/async/clock.js';
-import { isDirectory } from '../../../src/namespace/api/modes.js';
-import type { Ino } from '../../../src/namespace/api/namespace.js';
+import { isDirectory } from '../../../src/engine/namespace/api/modes.js';
+import type { Ino } from '../../../src/engine/namespace/api/namespace.js';
 import { firstDifference, matches, ModelFile, Tree } from './model.js';
 import { RangeOperations } from './range-operations.js';
 import { expect } from '../violation.js';

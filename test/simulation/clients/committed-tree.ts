@@ -1,9 +1,9 @@
 /** Builds the tree that the live rows of an index describe, with the bytes that were given to the storage layer. It reads no saved row. */
 import { must } from '../../../src/base/assert.js';
 import type { BlobId } from '../../../src/base/data/ids.js';
-import { decodeBytes, decodeOrder } from '../../../src/index/schema/dirent-row.js';
-import { decodeExtent } from '../../../src/index/schema/extent-row.js';
-import { decodeInode, ROOT_INO, type InodeRow } from '../../../src/index/schema/inode-row.js';
+import { decodeBytes, decodeOrder } from '../../../src/metadata/index/schema/dirent-row.js';
+import { decodeExtent } from '../../../src/metadata/index/schema/extent-row.js';
+import { decodeInode, ROOT_INO, type InodeRow } from '../../../src/metadata/index/schema/inode-row.js';
 import {
   extentRange,
   inodeKey,
@@ -14,10 +14,10 @@ import {
   tableRange,
   TABLES,
   xattrRange,
-} from '../../../src/index/schema/tables.js';
-import type { Range, Row } from '../../../src/index/api/index-store.js';
-import { isRegular } from '../../../src/namespace/api/modes.js';
-import type { Ino } from '../../../src/namespace/api/namespace.js';
+} from '../../../src/metadata/index/schema/tables.js';
+import type { Range, Row } from '../../../src/metadata/index/api/index-store.js';
+import { isRegular } from '../../../src/engine/namespace/api/modes.js';
+import type { Ino } from '../../../src/engine/namespace/api/namespace.js';
 import type { Rows } from '../world/replicas.js';
 
 export interface CommittedFile {

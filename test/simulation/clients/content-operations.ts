@@ -2,7 +2,7 @@
 import type { Awaitable } from '../../../src/base/async/awaitable.js';
 import { must } from '../../../src/base/assert.js';
 import type { Random } from '../../../src/base/async/clock.js';
-import type { Handle } from '../../../src/namespace/api/namespace.js';
+import type { Handle } from '../../../src/engine/namespace/api/namespace.js';
 import { firstDifference, ModelFile } from './model.js';
 import { expect } from '../violation.js';
 import { COMMON_SIZES } from '../world/duplicates.js';

@@ -1,5 +1,5 @@
 /** Runs a pass of lifecycle rules for the S3 clients. */
-import type { Bucket, ObjectStore } from '../../../src/namespace/api/object-store.js';
+import type { Bucket, ObjectStore } from '../../../src/engine/namespace/api/object-store.js';
 import type { Configuration } from '../../../src/frontend/s3/lifecycle/configuration.js';
 import { passStep, START, type Action, type Cursor, type Step } from '../../../src/frontend/s3/lifecycle/pass.js';
 import type { World } from '../world/world.js';

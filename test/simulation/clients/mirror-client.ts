@@ -5,11 +5,11 @@
 import { isDeepStrictEqual } from 'node:util';
 import { must } from '../../../src/base/assert.js';
 import type { Random } from '../../../src/base/async/clock.js';
-import { isDirectory } from '../../../src/namespace/api/modes.js';
-import type { Ino } from '../../../src/namespace/api/namespace.js';
-import type { Snapshot } from '../../../src/namespace/api/snapshots.js';
-import { comparable, inoAt, SOURCE, TARGET } from '../../history/mirrors/support.js';
-import { readLive, readTree } from '../../history/snapshots/trees.js';
+import { isDirectory } from '../../../src/engine/namespace/api/modes.js';
+import type { Ino } from '../../../src/engine/namespace/api/namespace.js';
+import type { Snapshot } from '../../../src/engine/namespace/api/snapshots.js';
+import { comparable, inoAt, SOURCE, TARGET } from '../../engine/history/mirrors/support.js';
+import { readLive, readTree } from '../../engine/history/snapshots/trees.js';
 import { expect } from '../violation.js';
 import { Session } from './session.js';
 

@@ -9,7 +9,7 @@
  * - Whatever was acknowledged as durable must survive, wherever the log ends.
  */
 import { must } from '../../../src/base/assert.js';
-import type { Handle, Ino } from '../../../src/namespace/api/namespace.js';
+import type { Handle, Ino } from '../../../src/engine/namespace/api/namespace.js';
 import { expect, type Rule } from '../violation.js';
 
 /** What made a version of the one before it. */

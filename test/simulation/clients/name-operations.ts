@@ -2,7 +2,7 @@
 import type { Awaitable } from '../../../src/base/async/awaitable.js';
 import { must } from '../../../src/base/assert.js';
 import type { Random } from '../../../src/base/async/clock.js';
-import type { Ino } from '../../../src/namespace/api/namespace.js';
+import type { Ino } from '../../../src/engine/namespace/api/namespace.js';
 import type { Tree } from './model.js';
 import { matches, ModelFile, type NameChange } from './model.js';
 import { expect } from '../violation.js';

@@ -8,7 +8,7 @@ import type { Random } from '../../../src/base/async/clock.js';
 import type { Purpose, ServedStore, Terms } from '../../../src/frontend/s3/api/store.js';
 import { conditionOf } from '../../../src/frontend/s3/calls/condition.js';
 import { S3Error } from '../../../src/frontend/s3/protocol/errors.js';
-import type { Bucket, Draft, ObjectStore, PartName, Upload } from '../../../src/namespace/api/object-store.js';
+import type { Bucket, Draft, ObjectStore, PartName, Upload } from '../../../src/engine/namespace/api/object-store.js';
 import { expect } from '../violation.js';
 import { WorkerKilled } from './front-end.js';
 import { applyRule } from './lifecycle-pass.js';

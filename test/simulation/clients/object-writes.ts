@@ -1,9 +1,9 @@
 /** Stores one version through the object store, as a client or as a migration does. */
 import { createHash } from 'node:crypto';
 import type { ServedStore } from '../../../src/frontend/s3/api/store.js';
-import type { Bucket, Draft, ObjectSummary } from '../../../src/namespace/api/object-store.js';
-import { ImportedVersions, type VersionState } from '../../../src/objects/imports/imported-versions.js';
-import type { PoolNamespace } from '../../../src/filesystem/pool-namespace.js';
+import type { Bucket, Draft, ObjectSummary } from '../../../src/engine/namespace/api/object-store.js';
+import { ImportedVersions, type VersionState } from '../../../src/engine/objects/imports/imported-versions.js';
+import type { PoolNamespace } from '../../../src/engine/filesystem/pool-namespace.js';
 import type { ModelLock } from './version-model.js';
 
 export const owner = { uid: 0, gid: 0, name: 'ann' };

@@ -1,7 +1,7 @@
 /** Implements a client's operations on file ranges: fallocate(2), copy_file_range(2), and lseek(2) with SEEK_DATA and SEEK_HOLE. */
 import { must } from '../../../src/base/assert.js';
 import type { Random } from '../../../src/base/async/clock.js';
-import type { AllocateMode, Handle, OpenPlace } from '../../../src/namespace/api/namespace.js';
+import type { AllocateMode, Handle, OpenPlace } from '../../../src/engine/namespace/api/namespace.js';
 import { ContentOperations, FILE_BYTES_MAX } from './content-operations.js';
 import type { ModelFile } from './model.js';
 import { expect } from '../violation.js';

@@ -4,8 +4,8 @@
  */
 import type { Random } from '../../../src/base/async/clock.js';
 import { OperatingError } from '../../../src/base/errors.js';
-import type { Ino } from '../../../src/namespace/api/namespace.js';
-import type { PoolNamespace } from '../../../src/filesystem/pool-namespace.js';
+import type { Ino } from '../../../src/engine/namespace/api/namespace.js';
+import type { PoolNamespace } from '../../../src/engine/filesystem/pool-namespace.js';
 import { caller } from './session.js';
 
 const ROOT: Ino = 1;

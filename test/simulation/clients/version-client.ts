@@ -2,10 +2,10 @@
 import { must } from '../../../src/base/assert.js';
 import type { Random } from '../../../src/base/async/clock.js';
 import { isErrno } from '../../../src/base/errors.js';
-import type { Retention } from '../../../src/namespace/api/locks.js';
-import type { Handle, Ino } from '../../../src/namespace/api/namespace.js';
-import type { VersioningChange } from '../../../src/namespace/api/object-store.js';
-import type { PoolNamespace } from '../../../src/filesystem/pool-namespace.js';
+import type { Retention } from '../../../src/engine/namespace/api/locks.js';
+import type { Handle, Ino } from '../../../src/engine/namespace/api/namespace.js';
+import type { VersioningChange } from '../../../src/engine/namespace/api/object-store.js';
+import type { PoolNamespace } from '../../../src/engine/filesystem/pool-namespace.js';
 import { expect } from '../violation.js';
 import type { World } from '../world/world.js';
 import { applyRule } from './lifecycle-pass.js';

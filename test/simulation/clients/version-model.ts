@@ -1,7 +1,7 @@
 /** States the rules of docs/guides/versions.md as functions from one state of a bucket to the next. */
 import { isDeepStrictEqual } from 'node:util';
-import type { Retention } from '../../../src/namespace/api/locks.js';
-import type { Bucket, VersionId } from '../../../src/namespace/api/object-store.js';
+import type { Retention } from '../../../src/engine/namespace/api/locks.js';
+import type { Bucket, VersionId } from '../../../src/engine/namespace/api/object-store.js';
 
 export interface ModelLock {
   readonly retention: Retention | undefined;

@@ -5,9 +5,9 @@
  */
 import { must } from '../../../src/base/assert.js';
 import type { Awaitable } from '../../../src/base/async/awaitable.js';
-import { toMs } from '../../../src/namespace/api/locks.js';
-import type { Bucket, VersionId, VersionListing } from '../../../src/namespace/api/object-store.js';
-import type { PoolNamespace } from '../../../src/filesystem/pool-namespace.js';
+import { toMs } from '../../../src/engine/namespace/api/locks.js';
+import type { Bucket, VersionId, VersionListing } from '../../../src/engine/namespace/api/object-store.js';
+import type { PoolNamespace } from '../../../src/engine/filesystem/pool-namespace.js';
 import { expect } from '../violation.js';
 import { Session } from './session.js';
 import * as model from './version-model.js';

@@ -1,11 +1,11 @@
 /** The mutations that remove a defence of deduplication, and the harmless changes that make the pool depend on that defence. */
-import { chunkHashKey } from '../../../src/index/schema/dedup-rows.js';
-import { deleteExtentRow } from '../../../src/namespace/content/extent-rows.js';
-import { KeptBlobs } from '../../../src/namespace/content/kept-blobs.js';
-import { Chunker } from '../../../src/rewriting/dedup/chunker.js';
-import { Matcher } from '../../../src/rewriting/dedup/matcher.js';
-import { BlobRewriter, type Moved, type RewriterOptions } from '../../../src/namespace/packing/blob-rewriter.js';
-import { blobUserOf } from '../../../src/namespace/packing/blob-users.js';
+import { chunkHashKey } from '../../../src/metadata/index/schema/dedup-rows.js';
+import { deleteExtentRow } from '../../../src/engine/namespace/content/extent-rows.js';
+import { KeptBlobs } from '../../../src/engine/namespace/content/kept-blobs.js';
+import { Chunker } from '../../../src/engine/rewriting/dedup/chunker.js';
+import { Matcher } from '../../../src/engine/rewriting/dedup/matcher.js';
+import { BlobRewriter, type Moved, type RewriterOptions } from '../../../src/engine/namespace/packing/blob-rewriter.js';
+import { blobUserOf } from '../../../src/engine/namespace/packing/blob-users.js';
 import type { Mutation } from './mutation.js';
 import { replacing } from './version-mutations.js';
 

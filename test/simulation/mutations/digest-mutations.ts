@@ -1,8 +1,8 @@
 /** The mutations that remove a defence against shards with valid checksums and wrong content. */
 import type { BlobId } from '../../../src/base/data/ids.js';
 import { SimulatedStripeIo } from '../../support/simulated/stripe.js';
-import type { ShardRecord, StripeIo } from '../../../src/disk/device/stripe.js';
-import type { Storage } from '../../../src/storage/api/storage.js';
+import type { ShardRecord, StripeIo } from '../../../src/data/disk/device/stripe.js';
+import type { Storage } from '../../../src/data/storage/api/storage.js';
 import { over } from '../world/override.js';
 import type { Mutation } from './mutation.js';
 

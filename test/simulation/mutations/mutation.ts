@@ -1,12 +1,12 @@
 /** A mutation replaces or wraps parts of a simulated pool. */
 import type { Random } from '../../../src/base/async/clock.js';
-import type { DiskOpener } from '../../../src/disk/identity/disk-opener.js';
-import type { StripeIo } from '../../../src/disk/device/stripe.js';
-import type { IndexStore } from '../../../src/index/api/index-store.js';
-import type { OpenQuorumLog, QuorumOptions } from '../../../src/quorum/api/quorum-log.js';
-import type { PoolNamespace } from '../../../src/filesystem/pool-namespace.js';
-import type { StorageOptions } from '../../../src/storage/create-storage.js';
-import type { Storage } from '../../../src/storage/api/storage.js';
+import type { DiskOpener } from '../../../src/data/disk/identity/disk-opener.js';
+import type { StripeIo } from '../../../src/data/disk/device/stripe.js';
+import type { IndexStore } from '../../../src/metadata/index/api/index-store.js';
+import type { OpenQuorumLog, QuorumOptions } from '../../../src/metadata/quorum/api/quorum-log.js';
+import type { PoolNamespace } from '../../../src/engine/filesystem/pool-namespace.js';
+import type { StorageOptions } from '../../../src/data/storage/create-storage.js';
+import type { Storage } from '../../../src/data/storage/api/storage.js';
 
 export interface Mutation {
   readonly random?: (random: Random) => Random;

@@ -1,28 +1,28 @@
 /**
  * Deliberate faults that the simulation must detect. Each leaves out one rule, or puts a misbehaving wrapper between two layers. The rules
- * inside the quorum log are removed by test/quorum/mutants.ts.
+ * inside the quorum log are removed by test/metadata/quorum/mutants.ts.
  */
-import { deleteExtentRow } from '../../../src/namespace/content/extent-rows.js';
+import { deleteExtentRow } from '../../../src/engine/namespace/content/extent-rows.js';
 import type { Awaitable } from '../../../src/base/async/awaitable.js';
 import { must } from '../../../src/base/assert.js';
 import { FRAME_BYTES, RECORD_PREFIX_BYTES } from '../../../src/base/limits.js';
-import type { DiskOpener } from '../../../src/disk/identity/disk-opener.js';
+import type { DiskOpener } from '../../../src/data/disk/identity/disk-opener.js';
 import { StoreHost } from '../../../src/frontend/s3/remote/store-host.js';
 import { SimulatedStripeIo } from '../../support/simulated/stripe.js';
-import type { StripeIo } from '../../../src/disk/device/stripe.js';
-import type { IndexStore, Transaction } from '../../../src/index/api/index-store.js';
-import { restoredKey } from '../../../src/index/schema/pool-rows.js';
-import { TABLES } from '../../../src/index/schema/tables.js';
-import { LEADERSHIP_ID_BYTES } from '../../../src/quorum/format/lineage-record.js';
-import type { QuorumOptions } from '../../../src/quorum/api/quorum-log.js';
-import type { ReplicaStore } from '../../../src/quorum/api/state-machine.js';
-import type { PoolNamespace } from '../../../src/filesystem/pool-namespace.js';
-import type { StorageOptions } from '../../../src/storage/create-storage.js';
-import type { Storage } from '../../../src/storage/api/storage.js';
-import { encodePrefix, geometryOf, recordSeed } from '../../../src/storage/format/record.js';
-import { SEGMENT_DIRECTORY, segmentPath } from '../../../src/storage/format/segment-format.js';
-import { RECORD_HEADER_BYTES } from '../../../src/storage/limits.js';
-import { mutant } from '../../quorum/mutants.js';
+import type { StripeIo } from '../../../src/data/disk/device/stripe.js';
+import type { IndexStore, Transaction } from '../../../src/metadata/index/api/index-store.js';
+import { restoredKey } from '../../../src/metadata/index/schema/pool-rows.js';
+import { TABLES } from '../../../src/metadata/index/schema/tables.js';
+import { LEADERSHIP_ID_BYTES } from '../../../src/metadata/quorum/format/lineage-record.js';
+import type { QuorumOptions } from '../../../src/metadata/quorum/api/quorum-log.js';
+import type { ReplicaStore } from '../../../src/metadata/quorum/api/state-machine.js';
+import type { PoolNamespace } from '../../../src/engine/filesystem/pool-namespace.js';
+import type { StorageOptions } from '../../../src/data/storage/create-storage.js';
+import type { Storage } from '../../../src/data/storage/api/storage.js';
+import { encodePrefix, geometryOf, recordSeed } from '../../../src/data/storage/format/record.js';
+import { SEGMENT_DIRECTORY, segmentPath } from '../../../src/data/storage/format/segment-format.js';
+import { RECORD_HEADER_BYTES } from '../../../src/data/storage/limits.js';
+import { mutant } from '../../metadata/quorum/mutants.js';
 import { dedupMutations } from './dedup-mutations.js';
 import { digestMutations } from './digest-mutations.js';
 import { over, onFiles } from '../world/override.js';

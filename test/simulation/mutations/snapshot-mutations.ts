@@ -1,10 +1,10 @@
 /** The mutations that remove a defence of snapshots. */
-import { decodeExtent } from '../../../src/index/schema/extent-row.js';
-import { SAVED_GENERATION } from '../../../src/index/schema/snapshot-rows.js';
-import { parseExtentKey, TABLES } from '../../../src/index/schema/tables.js';
-import type { PoolNamespace } from '../../../src/filesystem/pool-namespace.js';
-import type { MetadataTransaction } from '../../../src/namespace/transactions/metadata-transaction.js';
-import type { SnapshotSet } from '../../../src/namespace/transactions/snapshot-set.js';
+import { decodeExtent } from '../../../src/metadata/index/schema/extent-row.js';
+import { SAVED_GENERATION } from '../../../src/metadata/index/schema/snapshot-rows.js';
+import { parseExtentKey, TABLES } from '../../../src/metadata/index/schema/tables.js';
+import type { PoolNamespace } from '../../../src/engine/filesystem/pool-namespace.js';
+import type { MetadataTransaction } from '../../../src/engine/namespace/transactions/metadata-transaction.js';
+import type { SnapshotSet } from '../../../src/engine/namespace/transactions/snapshot-set.js';
 import { over } from '../world/override.js';
 import type { Mutation } from './mutation.js';
 

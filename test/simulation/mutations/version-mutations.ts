@@ -1,11 +1,11 @@
 /** The mutations that remove a defence of versions or locks. */
-import { INODE_HIDDEN } from '../../../src/index/schema/inode-row.js';
-import { LockedFiles } from '../../../src/namespace/files/locked-files.js';
-import { ActiveInode } from '../../../src/namespace/inodes/active-inode.js';
-import { History } from '../../../src/objects/history.js';
-import { MountVersions } from '../../../src/objects/mount-versions.js';
-import { ObjectChanges } from '../../../src/objects/object-changes.js';
-import type { MetadataTransaction } from '../../../src/namespace/transactions/metadata-transaction.js';
+import { INODE_HIDDEN } from '../../../src/metadata/index/schema/inode-row.js';
+import { LockedFiles } from '../../../src/engine/namespace/files/locked-files.js';
+import { ActiveInode } from '../../../src/engine/namespace/inodes/active-inode.js';
+import { History } from '../../../src/engine/objects/history.js';
+import { MountVersions } from '../../../src/engine/objects/mount-versions.js';
+import { ObjectChanges } from '../../../src/engine/objects/object-changes.js';
+import type { MetadataTransaction } from '../../../src/engine/namespace/transactions/metadata-transaction.js';
 import { over } from '../world/override.js';
 import type { Mutation } from './mutation.js';
 

@@ -1,6 +1,6 @@
 /** Provides content that repeats, so that deduplication finds equal files, equal ranges and ranges that are nearly equal. */
 import { seededRandom } from '../../../src/base/async/clock.js';
-import { DEDUP_CHUNKS_PER_BLOB } from '../../../src/namespace/limits.js';
+import { DEDUP_CHUNKS_PER_BLOB } from '../../../src/engine/namespace/limits.js';
 import type { Pool } from '../../../src/pool/pool.js';
 import { makeCompressible } from './encoding.js';
 import { SHARD_BYTES_MAX, type Shape } from './shape.js';

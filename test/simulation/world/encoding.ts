@@ -6,8 +6,8 @@ import { KEY_BYTES, PoolKeys } from '../../../src/base/crypto/pool-keys.js';
 import { Secret } from '../../../src/base/crypto/secret.js';
 import type { Uuid } from '../../../src/base/data/ids.js';
 import type { CreationEnvironment } from '../../../src/pool/environment.js';
-import type { Storage } from '../../../src/storage/api/storage.js';
-import { isCompressed, isEncrypted } from '../../../src/storage/codec/layout.js';
+import type { Storage } from '../../../src/data/storage/api/storage.js';
+import { isCompressed, isEncrypted } from '../../../src/data/storage/codec/layout.js';
 import { expect } from '../violation.js';
 
 /** This is no multiple of a chunk's size, so some chunks compress, some do not, and some do in part. */

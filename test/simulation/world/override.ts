@@ -1,6 +1,6 @@
 /** Wraps an object and replaces some of its members. */
-import type { Disk, DiskFile } from '../../../src/disk/device/disk.js';
-import type { DiskOpener } from '../../../src/disk/identity/disk-opener.js';
+import type { Disk, DiskFile } from '../../../src/data/disk/device/disk.js';
+import type { DiskOpener } from '../../../src/data/disk/identity/disk-opener.js';
 import type { SimulatedDisk } from '../../support/simulated/disk.js';
 
 /** The same object, with some of its members replaced. */

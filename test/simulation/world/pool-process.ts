@@ -1,7 +1,7 @@
 /** The state of one simulated daemon process. */
 import type { Pool } from '../../../src/pool/pool.js';
 import type { SimulatedDisk } from '../../support/simulated/disk.js';
-import type { QuorumLog } from '../../../src/quorum/api/quorum-log.js';
+import type { QuorumLog } from '../../../src/metadata/quorum/api/quorum-log.js';
 import type { SimulatedWorking } from './replicas.js';
 import type { VirtualTime } from './virtual-time.js';
 import { ProcessClock } from './virtual-time.js';

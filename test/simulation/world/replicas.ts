@@ -6,12 +6,12 @@ import { assert, must } from '../../../src/base/assert.js';
 import { OperatingError } from '../../../src/base/errors.js';
 import type { SimulatedDisk } from '../../support/simulated/disk.js';
 import type { Uuid } from '../../../src/base/data/ids.js';
-import { visitWrites } from '../../../src/index/kv/entry.js';
-import type { Range, Row } from '../../../src/index/api/index-store.js';
-import { emptyPoint, follows } from '../../../src/index/kv/point.js';
-import { checkRange, type ReadableReplica, type ReplicaView } from '../../../src/index/kv/readable-replica.js';
-import { SortedRows } from '../../../src/index/kv/sorted-rows.js';
-import { readRun } from '../../../src/quorum/files/log-run.js';
+import { visitWrites } from '../../../src/metadata/index/kv/entry.js';
+import type { Range, Row } from '../../../src/metadata/index/api/index-store.js';
+import { emptyPoint, follows } from '../../../src/metadata/index/kv/point.js';
+import { checkRange, type ReadableReplica, type ReplicaView } from '../../../src/metadata/index/kv/readable-replica.js';
+import { SortedRows } from '../../../src/metadata/index/kv/sorted-rows.js';
+import { readRun } from '../../../src/metadata/quorum/files/log-run.js';
 import type {
   DurableReplica,
   LogEntry,
@@ -22,7 +22,7 @@ import type {
   ReplicaSource,
   ReplicaStore,
   WorkingCopy,
-} from '../../../src/quorum/api/state-machine.js';
+} from '../../../src/metadata/quorum/api/state-machine.js';
 
 /** Rows by key in hexadecimal. */
 export type Rows = ReadonlyMap<string, Buffer>;

@@ -2,9 +2,9 @@
 import type { Random } from '../../../src/base/async/clock.js';
 import type { DiskNumber } from '../../../src/base/data/ids.js';
 import { FRAME_BYTES } from '../../../src/base/limits.js';
-import { geometryOf } from '../../../src/storage/format/record.js';
-import { segmentPath } from '../../../src/storage/format/segment-format.js';
-import { RECORD_HEADER_BYTES } from '../../../src/storage/limits.js';
+import { geometryOf } from '../../../src/data/storage/format/record.js';
+import { segmentPath } from '../../../src/data/storage/format/segment-format.js';
+import { RECORD_HEADER_BYTES } from '../../../src/data/storage/limits.js';
 import { SECTOR_BYTES } from '../../support/simulated/file.js';
 import { locationsIn } from '../oracle.js';
 import type { World } from './world.js';

@@ -1,7 +1,7 @@
 /** Describes a simulated pool. */
 import { KiB } from '../../../src/base/limits.js';
 import type { Code } from '../../../src/base/values/code.js';
-import type { StoredSettings } from '../../../src/config/settings.js';
+import type { StoredSettings } from '../../../src/pool/config/settings.js';
 
 /** The shard size of the largest blobs in the simulation. */
 export const SHARD_BYTES_MAX = 32 * KiB;

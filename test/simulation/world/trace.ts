@@ -5,9 +5,9 @@
 import { createHash } from 'node:crypto';
 import { assert, must } from '../../../src/base/assert.js';
 import type { MessageCipher } from '../../../src/base/crypto/message-cipher.js';
-import type { Journal } from '../../../src/quorum/api/quorum-log.js';
-import { decodeRecord } from '../../../src/quorum/format/record.js';
-import type { LogEntry } from '../../../src/quorum/api/state-machine.js';
+import type { Journal } from '../../../src/metadata/quorum/api/quorum-log.js';
+import { decodeRecord } from '../../../src/metadata/quorum/format/record.js';
+import type { LogEntry } from '../../../src/metadata/quorum/api/state-machine.js';
 import { applyTo, type Rows } from './replicas.js';
 
 export class Trace {

@@ -2,7 +2,7 @@
 import type { Random } from '../../../src/base/async/clock.js';
 import { ignoreFailure } from '../../../src/base/errors.js';
 import type { DiskNumber } from '../../../src/base/data/ids.js';
-import { segmentPath } from '../../../src/storage/format/segment-format.js';
+import { segmentPath } from '../../../src/data/storage/format/segment-format.js';
 import { dropDigests, forgeRecord, shardAt } from '../../support/records.js';
 import { locationsIn, recordsOn } from '../oracle.js';
 import type { World } from './world.js';

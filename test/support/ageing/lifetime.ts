@@ -3,7 +3,7 @@
  * types a repair. No write may fail, every read must match the model, and the index must stop growing (I18, I19).
  */
 import type { Test } from 'tap';
-import type { SpaceReport } from '../../../src/monitoring/api/space-report.js';
+import type { SpaceReport } from '../../../src/admin/monitoring/api/space-report.js';
 import type { Drive } from './drive.js';
 import { AgeingHistory } from './history.js';
 

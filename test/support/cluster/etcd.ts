@@ -7,7 +7,7 @@ import { createServer, type AddressInfo } from 'node:net';
 import { homedir, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout } from 'node:timers/promises';
-import type { EtcdSettings } from '../../../src/config/etcd-settings.js';
+import type { EtcdSettings } from '../../../src/pool/config/etcd-settings.js';
 import type { KeyValueStore } from '../../../src/cluster/api/key-value.js';
 import { connectEtcd } from '../../../src/cluster/etcd/connect.js';
 import { leaveNothing } from '../janitor.js';

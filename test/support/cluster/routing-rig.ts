@@ -19,13 +19,13 @@ import { listenForPeers } from '../../../src/cluster/peers/peer-listener.js';
 import { Peers } from '../../../src/cluster/peers/peers.js';
 import { startRouter, type RouterOptions } from '../../../src/cluster/routing/router.js';
 import { startS3Server } from '../../../src/frontend/s3/server.js';
-import { PartitionFront } from '../../../src/node/partition/front.js';
+import { PartitionFront } from '../../../src/cluster/node/partition/front.js';
 import type { S3Server } from '../../../src/frontend/s3/api/server.js';
-import type { PoolObjects } from '../../../src/objects/pool-objects.js';
+import type { PoolObjects } from '../../../src/engine/objects/pool-objects.js';
 import { KEY, USER } from '../../frontend/s3/server-rig.js';
-import { openPool, type Pool, type Test } from '../../namespace/fixture.js';
-import { connectLoans } from '../../partitioning/loans/rig.js';
-import { MemoryStorage } from '../../namespace/memory-storage.js';
+import { openPool, type Pool, type Test } from '../../engine/namespace/fixture.js';
+import { connectLoans } from '../../engine/partitioning/loans/rig.js';
+import { MemoryStorage } from '../../engine/namespace/memory-storage.js';
 import { run } from '../run.js';
 import type { TestEtcd } from './etcd.js';
 

@@ -5,8 +5,8 @@
 import { Buffer } from 'node:buffer';
 import { crashOnBug, OperatingError, type ErrnoName } from '../../../src/base/errors.js';
 import type { Uuid } from '../../../src/base/data/ids.js';
-import type { Identify } from '../../../src/disk/identity/disk-opener.js';
-import type { Capacity, Disk, DiskFile, DiskHealth, OpenMode } from '../../../src/disk/device/disk.js';
+import type { Identify } from '../../../src/data/disk/identity/disk-opener.js';
+import type { Capacity, Disk, DiskFile, DiskHealth, OpenMode } from '../../../src/data/disk/device/disk.js';
 import { BLOCK_BYTES, type SimulatedFile, type Survival } from './file.js';
 import type { SimulatedMedium, OperationKind } from './medium.js';
 

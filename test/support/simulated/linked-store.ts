@@ -8,7 +8,7 @@ import type { StoreCalls, StoreNotices } from '../../../src/frontend/s3/remote/p
 import { RemoteStore } from '../../../src/frontend/s3/remote/remote-store.js';
 import type { Slabs } from '../../../src/frontend/s3/remote/shared-memory.js';
 import { StoreHost } from '../../../src/frontend/s3/remote/store-host.js';
-import type { ObjectStore } from '../../../src/namespace/api/object-store.js';
+import type { ObjectStore } from '../../../src/engine/namespace/api/object-store.js';
 
 export class LinkedStore {
   readonly remote: RemoteStore;

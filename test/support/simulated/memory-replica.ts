@@ -6,8 +6,8 @@
 import { Buffer } from 'node:buffer';
 import { assert, must } from '../../../src/base/assert.js';
 import { OperatingError } from '../../../src/base/errors.js';
-import type { Disk } from '../../../src/disk/device/disk.js';
-import { readRun } from '../../../src/quorum/files/log-run.js';
+import type { Disk } from '../../../src/data/disk/device/disk.js';
+import { readRun } from '../../../src/metadata/quorum/files/log-run.js';
 import type {
   DurableReplica,
   LogEntry,
@@ -17,13 +17,13 @@ import type {
   ReplicaSource,
   ReplicaStore,
   WorkingCopy,
-} from '../../../src/quorum/api/state-machine.js';
-import { visitWrites } from '../../../src/index/kv/entry.js';
-import type { Range, Row } from '../../../src/index/api/index-store.js';
-import { emptyPoint, follows } from '../../../src/index/kv/point.js';
-import type { ReadableReplica, ReplicaView } from '../../../src/index/kv/readable-replica.js';
-import { checkRange } from '../../../src/index/kv/readable-replica.js';
-import { SortedRows } from '../../../src/index/kv/sorted-rows.js';
+} from '../../../src/metadata/quorum/api/state-machine.js';
+import { visitWrites } from '../../../src/metadata/index/kv/entry.js';
+import type { Range, Row } from '../../../src/metadata/index/api/index-store.js';
+import { emptyPoint, follows } from '../../../src/metadata/index/kv/point.js';
+import type { ReadableReplica, ReplicaView } from '../../../src/metadata/index/kv/readable-replica.js';
+import { checkRange } from '../../../src/metadata/index/kv/readable-replica.js';
+import { SortedRows } from '../../../src/metadata/index/kv/sorted-rows.js';
 
 /** Rows and the point at which they stand. */
 class MemoryRows {

@@ -1,5 +1,5 @@
 /** A `DiskOpener` for simulated disks. It opens them in the same steps as real ones. */
-import type { DiskOpener, Identify, OpenDirectory } from '../../../src/disk/identity/disk-opener.js';
+import type { DiskOpener, Identify, OpenDirectory } from '../../../src/data/disk/identity/disk-opener.js';
 import type { SimulatedMachine } from './machine.js';
 
 /** Returns an opener for a simulated machine. It assumes that the superblock's id is the medium's. */

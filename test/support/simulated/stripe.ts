@@ -7,7 +7,7 @@ import { assert, must } from '../../../src/base/assert.js';
 import { allSettled, asOperatingError, OperatingError } from '../../../src/base/errors.js';
 import { FRAME_BYTES, RECORD_PREFIX_BYTES, SHARD_ALIGN_BYTES } from '../../../src/base/limits.js';
 import { crc32c, encodeShard, reconstructShard } from './reference-codec.js';
-import type { DiskFile } from '../../../src/disk/device/disk.js';
+import type { DiskFile } from '../../../src/data/disk/device/disk.js';
 import {
   FREED_FIELDS,
   frameSeed,
@@ -24,8 +24,8 @@ import {
   type ScannedRange,
   type StripeGeometry,
   type StripeIo,
-} from '../../../src/disk/device/stripe.js';
-import { RECORD_FRAMES_MAX, RECORD_HEADER_BYTES } from '../../../src/storage/limits.js';
+} from '../../../src/data/disk/device/stripe.js';
+import { RECORD_FRAMES_MAX, RECORD_HEADER_BYTES } from '../../../src/data/storage/limits.js';
 
 const HEADER_CRC_OFFSET = RECORD_HEADER_BYTES - 4;
 

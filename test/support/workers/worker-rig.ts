@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { PassThrough } from 'node:stream';
 import { GetObjectCommand, ListBucketsCommand, PutObjectCommand, type S3Client } from '@aws-sdk/client-s3';
 import { ControlClient } from '../../../src/admin/socket/control-client.js';
-import type { S3Report } from '../../../src/monitoring/api/server-report.js';
+import type { S3Report } from '../../../src/admin/monitoring/api/server-report.js';
 import { until } from '../pool.js';
 import type { Credentials, S3Pool } from '../s3-pool.js';
 

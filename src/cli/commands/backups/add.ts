@@ -2,13 +2,13 @@
 import type { Client } from '../../../admin/operations.js';
 import { systemClock, systemRandom } from '../../../base/async/clock.js';
 import { refuse } from '../../../base/errors.js';
-import { definedPools, readDefinition } from '../../../config/pool-definition.js';
-import { isDirectoryAddress, liesIn } from '../../../disk/object/directory-address.js';
+import { definedPools, readDefinition } from '../../../pool/config/pool-definition.js';
+import { isDirectoryAddress, liesIn } from '../../../data/disk/object/directory-address.js';
 import { pathResolver } from '../../../frontend/fuse/physical-path.js';
-import { checkBackupName } from '../../../backup/definitions.js';
-import { normaliseDestination } from '../../../backup/open-destination.js';
-import { parseKeep } from '../../../backup/retention.js';
-import { isSshAddress } from '../../../backup/ssh/address.js';
+import { checkBackupName } from '../../../copies/backup/definitions.js';
+import { normaliseDestination } from '../../../copies/backup/open-destination.js';
+import { parseKeep } from '../../../copies/backup/retention.js';
+import { isSshAddress } from '../../../copies/backup/ssh/address.js';
 import { isTyped, readKeyFile, readNewSecret } from '../../keys/read-secret.js';
 import { remoteCommand, type Session } from '../../shared/command.js';
 import { invalid, parseSeconds } from '../../shared/parameters.js';
@@ -58,7 +58,7 @@ async function repositoryFields(session: Session, client: Client, address: strin
       );
     return { credentials, key: await unlock(session, header, file) };
   }
-  const { newRepositoryKey } = await import('../../../backup/repository/keys.js');
+  const { newRepositoryKey } = await import('../../../copies/backup/repository/keys.js');
   const typed = async () => (await readNewSecret(session, undefined, '--backup-key-file', { directories: [] })).secret;
   const secret = unencrypted ? 'unencrypted' : isTyped(session, file) ? await typed() : await readKeyFile(session, file);
   return { credentials, ...(await newRepositoryKey({ clock: systemClock, random: systemRandom }, secret)) };

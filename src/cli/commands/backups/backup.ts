@@ -2,7 +2,7 @@
 import { must } from '../../../base/assert.js';
 import { plural } from '../../../base/plural.js';
 import { formatBytes } from '../../../base/values/size.js';
-import { heldText } from '../../../namespace/api/lifecycle.js';
+import { heldText } from '../../../engine/namespace/api/lifecycle.js';
 import { noun, remoteCommand } from '../../shared/command.js';
 import { exitCodes, refusesTransfer } from '../../shared/exit-codes.js';
 import { needsConfirmation } from '../../shared/parameters.js';

@@ -2,8 +2,8 @@
 import { systemClock, systemRandom } from '../../../base/async/clock.js';
 import { deriveSlotKey, slotFingerprint } from '../../../base/crypto/key-slots.js';
 import { refuse } from '../../../base/errors.js';
-import { normaliseDestination } from '../../../backup/open-destination.js';
-import { isSshAddress } from '../../../backup/ssh/address.js';
+import { normaliseDestination } from '../../../copies/backup/open-destination.js';
+import { isSshAddress } from '../../../copies/backup/ssh/address.js';
 import { readNewSecret } from '../../keys/read-secret.js';
 import { command, remoteCommand } from '../../shared/command.js';
 import { KEY_FILE, ownCredentials, unlock } from './places.js';
@@ -44,7 +44,7 @@ fingerprint with that on the recovery sheet.`,
   examples: ['--from /mnt/usb/nas --backup-key-file key'],
 }).action(async (session, { from: address, backupKeyFile: file }) => {
   if (isSshAddress(address)) refuse('EINVAL', 'a backup over ssh has no key');
-  const { findRepository, readCurrentSlot } = await import('../../../backup/repository/open-repository.js');
+  const { findRepository, readCurrentSlot } = await import('../../../copies/backup/repository/open-repository.js');
   const options = { address, credentials: ownCredentials(session, address), clock: systemClock, random: systemRandom };
   const { header, ...found } = await findRepository(options);
   const key = await unlock(session, header, file);

@@ -2,14 +2,14 @@
 import { allItems } from '../../../admin/paging.js';
 import { systemClock, systemRandom } from '../../../base/async/clock.js';
 import { formatDuration } from '../../../base/values/readable.js';
-import { backupWarnings } from '../../../monitoring/api/copies-text.js';
-import type { BackupReport, CopiesReport, MirrorReport } from '../../../backup/backup-report.js';
-import { shortId } from '../../../backup/choose-point.js';
-import { isAtRisk } from '../../../backup/damage-text.js';
-import { Meter } from '../../../backup/meter.js';
-import { normaliseDestination, withDestination } from '../../../backup/open-destination.js';
-import type { PointReport } from '../../../backup/results.js';
-import { isSshAddress } from '../../../backup/ssh/address.js';
+import { backupWarnings } from '../../../admin/monitoring/api/copies-text.js';
+import type { BackupReport, CopiesReport, MirrorReport } from '../../../copies/backup/backup-report.js';
+import { shortId } from '../../../copies/backup/choose-point.js';
+import { isAtRisk } from '../../../copies/backup/damage-text.js';
+import { Meter } from '../../../copies/backup/meter.js';
+import { normaliseDestination, withDestination } from '../../../copies/backup/open-destination.js';
+import type { PointReport } from '../../../copies/backup/results.js';
+import { isSshAddress } from '../../../copies/backup/ssh/address.js';
 import { remoteCommand, type Session } from '../../shared/command.js';
 import type { Cell } from '../../shared/output.js';
 import { formatSince, formatSize, formatTime } from '../../shared/values.js';
@@ -63,7 +63,7 @@ async function pointsAt(session: Session, address: string, file: string | undefi
     return withDestination({ address }, options, (destination) => destination.points());
   }
   const credentials = ownCredentials(session, address);
-  const { findRepository } = await import('../../../backup/repository/open-repository.js');
+  const { findRepository } = await import('../../../copies/backup/repository/open-repository.js');
   const found = await findRepository({ ...options, address, credentials });
   const key = await unlock(session, found.header, file);
   if (found.address !== address)

@@ -4,9 +4,9 @@ import { RATE_LIMIT_MIN } from '../../../admin/limits.js';
 import type { Client } from '../../../admin/operations.js';
 import { refuse } from '../../../base/errors.js';
 import { parseRate } from '../../../base/values/size.js';
-import type { StoreCredentials } from '../../../disk/s3/credentials.js';
-import { parseStoreAddress } from '../../../disk/s3/address.js';
-import type { RepositoryHeader, RepositoryKey } from '../../../backup/repository/api.js';
+import type { StoreCredentials } from '../../../data/disk/s3/credentials.js';
+import { parseStoreAddress } from '../../../data/disk/s3/address.js';
+import type { RepositoryHeader, RepositoryKey } from '../../../copies/backup/repository/api.js';
 import { askPassphrase, isTyped, readKeyFile } from '../../keys/read-secret.js';
 import type { Session } from '../../shared/command.js';
 import { invalid } from '../../shared/parameters.js';
@@ -56,7 +56,7 @@ export async function unlock(
 ): Promise<RepositoryKey> {
   if (header === null || header === undefined)
     return refuse('ENOENT', 'there is no backup at this address', 'Check the address. If it is on a disk, see that the disk is mounted.');
-  const { unlockRepository } = await import('../../../backup/repository/keys.js');
+  const { unlockRepository } = await import('../../../copies/backup/repository/keys.js');
   if (!isTyped(session, file)) return unlockRepository(header, await readKeyFile(session, file));
   if (header.slots.length === 0) return unlockRepository(header, undefined);
   if (!session.output.interactive) refuse('ENOKEY', 'the backup is encrypted', 'Give its key with --backup-key-file FILE.');

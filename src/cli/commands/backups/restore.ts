@@ -1,8 +1,8 @@
 /** `ostraka backup restore`: restores a point in time into a directory. */
 import { must } from '../../../base/assert.js';
 import { parsePast } from '../../../base/values/moment.js';
-import { normaliseDestination } from '../../../backup/open-destination.js';
-import { isSshAddress } from '../../../backup/ssh/address.js';
+import { normaliseDestination } from '../../../copies/backup/open-destination.js';
+import { isSshAddress } from '../../../copies/backup/ssh/address.js';
 import { remoteCommand } from '../../shared/command.js';
 import { formatTime, nowMs } from '../../shared/values.js';
 import { KEY_FILE, LIMIT, newPath, ownCredentials, refuseKey, unlock } from './places.js';

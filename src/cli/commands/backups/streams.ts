@@ -4,7 +4,7 @@ import type { Client } from '../../../admin/operations.js';
 import { must } from '../../../base/assert.js';
 import { refuse } from '../../../base/errors.js';
 import { formatBytes } from '../../../base/values/size.js';
-import { parseKeep } from '../../../backup/retention.js';
+import { parseKeep } from '../../../copies/backup/retention.js';
 import { STANDARD_INPUT } from '../../keys/read-secret.js';
 import { command, type Session } from '../../shared/command.js';
 import { refusesTransfer } from '../../shared/exit-codes.js';

@@ -14,12 +14,12 @@ import { checkNode, removeNode, preferNode } from '../../../cluster/registry/cha
 import { partitionsOf, readRegistry, type Registry } from '../../../cluster/registry/registry.js';
 import { placingNode } from '../../../cluster/registry/replica-placer.js';
 import { holdersOf, isUpToDate } from '../../../cluster/registry/replica-plan.js';
-import { checkCode, defaultCode, describeZoneLoss } from '../../../config/code.js';
-import { findDefinition, changeDefinition, isPoolName, readDefinition } from '../../../config/pool-definition.js';
-import { checkCertificate, DEFAULT_LISTEN, DEFAULT_REGION, formatListen, isExposed } from '../../../config/s3-settings.js';
-import { findHost, knownHosts, storePool, type Host } from '../../../hosts/host.js';
+import { checkCode, defaultCode, describeZoneLoss } from '../../../pool/config/code.js';
+import { findDefinition, changeDefinition, isPoolName, readDefinition } from '../../../pool/config/pool-definition.js';
+import { checkCertificate, DEFAULT_LISTEN, DEFAULT_REGION, formatListen, isExposed } from '../../../pool/config/s3-settings.js';
+import { findHost, knownHosts, storePool, type Host } from '../../../cluster/hosts/host.js';
 import { parseStoreDisks, checkZone } from '../../../pool/members/store-disks.js';
-import { launchDaemon, SERVE } from '../../../process/launch.js';
+import { launchDaemon, SERVE } from '../../../pool/process/launch.js';
 import { firstSecrets, printRecoveryKey, REMEMBER_HELP, pathToRemember } from '../../keys/read-secret.js';
 import { unlockPool } from '../../keys/unlock-pool.js';
 import { beginAction } from '../../shared/audited.js';
@@ -57,7 +57,7 @@ import {
 import { partitionCommands } from './partition.js';
 import { scope } from './scope.js';
 import { status } from './status.js';
-import { PARTITIONS_MAX } from '../../../config/limits.js';
+import { PARTITIONS_MAX } from '../../../pool/config/limits.js';
 
 const POLL_MS = 100;
 /** The node may first have to load a checkpoint. */
@@ -97,7 +97,7 @@ Example:
     refuse('EINVAL', 'a key file needs --encrypt', 'Add --encrypt to create an encrypted cluster.');
   const recoveryKey = newRecoveryKey(systemRandom);
   const secrets = given.encrypt && (() => firstSecrets(context, recoveryKey, []));
-  const { createCluster } = await import('../../../node/membership.js');
+  const { createCluster } = await import('../../../cluster/node/membership.js');
   const progress = (done: number): void =>
     output.progress('Creating', { fraction: done / partitions, details: [`${done} of ${partitions} partitions`] });
   const found = await withEtcd({ name, etcd }, (kv) =>
@@ -168,7 +168,7 @@ Example:
   await checkCertificate(listening);
   const keepsS3 = earlier !== undefined && (given.listen ?? given.cert) === undefined;
   const keyFile = given.rememberKeyFile && (await pathToRemember(context.keyFile));
-  const { joinCluster } = await import('../../../node/membership.js');
+  const { joinCluster } = await import('../../../cluster/node/membership.js');
   const advertised = await withEtcd({ name, etcd }, async (kv) => {
     const own = earlier?.cluster?.node;
     const known = own && (await readRegistry(kv)).nodes.get(own.name);
@@ -296,8 +296,8 @@ async function forget(context: Context, host: Host, given: { node: string | unde
   if ((await findDefinition(folders, cluster)) !== undefined) await refuseNodeMounts(folders, cluster);
   await stopHost(host, true);
   await beginAction(context, cluster, 'cluster-leave', { node: name })('ok');
-  await (await import('../../../node/membership.js')).forgetCluster(folders, cluster, !isRemoved);
-  await (await import('../../../hosts/set-up.js')).forgetHost(host);
+  await (await import('../../../cluster/node/membership.js')).forgetCluster(folders, cluster, !isRemoved);
+  await (await import('../../../cluster/hosts/set-up.js')).forgetHost(host);
   if (!isRemoved) output.warning('the other hosts may still count on this one. Unless it was retired, replace it as a dead host.');
   output.line(`This machine has forgotten cluster "${cluster}". To empty its disks, run: ostraka destroy ${storePool(cluster)}`);
   output.result({ name: cluster, node: name });
@@ -331,7 +331,7 @@ async function removeSelf(context: Context, target: FoundCluster, force: boolean
     await stopNode(context, target.name);
   }
   await beginAction(context, target.name, 'cluster-leave', { node: node.name })('ok');
-  await (await import('../../../node/membership.js')).forgetCluster(folders, target.name, whyKept !== undefined);
+  await (await import('../../../cluster/node/membership.js')).forgetCluster(folders, target.name, whyKept !== undefined);
   if (whyKept !== undefined) output.warning(`this machine's replicas stay in ${folders.state}, because ${whyKept}. Delete them later.`);
 }
 

@@ -11,7 +11,7 @@ import { systemClock } from '../../../base/async/clock.js';
 import { asOperatingError, crashOnBug, ignoreFailure, OperatingError, allSettled, refuse } from '../../../base/errors.js';
 import { exists } from '../../../base/owned-files.js';
 import { shellWord } from '../../../base/printable.js';
-import { DEFAULT_REGION, parseListen } from '../../../config/s3-settings.js';
+import { DEFAULT_REGION, parseListen } from '../../../pool/config/s3-settings.js';
 import { command } from '../../shared/command.js';
 import type { Output } from '../../shared/output.js';
 import { ownCommand, userFolder } from '../mounting/system.js';

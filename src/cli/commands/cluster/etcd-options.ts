@@ -3,12 +3,12 @@ import { resolve } from 'node:path';
 import { refuse } from '../../../base/errors.js';
 import { isLoopbackHost } from '../../../base/net/proxies.js';
 import { parseDuration } from '../../../base/values/duration.js';
-import { ETCD_TIMEOUT_SECONDS, type EtcdSettings } from '../../../config/etcd-settings.js';
+import { ETCD_TIMEOUT_SECONDS, type EtcdSettings } from '../../../pool/config/etcd-settings.js';
 import type { KeyValueStore } from '../../../cluster/api/key-value.js';
-import type { ClusterSettings } from '../../../config/cluster-settings.js';
-import type { Folders } from '../../../config/folders.js';
-import { checkPoolName, findDefinition } from '../../../config/pool-definition.js';
-import { etcdSettings, findHost } from '../../../hosts/host.js';
+import type { ClusterSettings } from '../../../pool/config/cluster-settings.js';
+import type { Folders } from '../../../pool/config/folders.js';
+import { checkPoolName, findDefinition } from '../../../pool/config/pool-definition.js';
+import { etcdSettings, findHost } from '../../../cluster/hosts/host.js';
 import { type Given, invalid } from '../../shared/parameters.js';
 import { shellWord } from '../../shared/shell-word.js';
 

@@ -1,6 +1,6 @@
 /** `ostraka cluster etcd`: manages the further etcds, which hold the logs of partitions. */
 import { refuse } from '../../../base/errors.js';
-import { isPoolName } from '../../../config/pool-definition.js';
+import { isPoolName } from '../../../pool/config/pool-definition.js';
 import { beginAction } from '../../shared/audited.js';
 import { command, noun } from '../../shared/command.js';
 import { etcdWarnings, findCluster, KNOWN_ETCD, memberUrls, withEtcd } from './etcd-options.js';
@@ -22,7 +22,7 @@ Running nodes follow a change of the members within seconds.`,
   if (!isPoolName(label)) refuse('EINVAL', 'the label is not valid', 'Give 1 to 63 letters, digits, dots, dashes and underscores.');
   const target = await findCluster(folders, pool, given);
   const endpoints = memberUrls(members, target.etcd);
-  const { setLogEtcd } = await import('../../../node/growth/log-etcds.js');
+  const { setLogEtcd } = await import('../../../cluster/node/growth/log-etcds.js');
   const warnings = await withEtcd(target, (kv) => setLogEtcd(kv, { name: label, endpoints, lost }));
   warnings.push(...etcdWarnings({ ...target.etcd, endpoints }));
   await beginAction(context, target.name, 'cluster-etcd-set', { label, endpoints, lost })('ok');
@@ -36,7 +36,7 @@ const remove = command('remove', 'forget a further etcd that holds no partition'
   examples: ['big second'],
 }).action(async ({ context, folders, output, pool }, { label, ...given }) => {
   const target = await findCluster(folders, pool, given);
-  const { removeLogEtcd } = await import('../../../node/growth/log-etcds.js');
+  const { removeLogEtcd } = await import('../../../cluster/node/growth/log-etcds.js');
   await withEtcd(target, (kv) => removeLogEtcd(kv, label));
   await beginAction(context, target.name, 'cluster-etcd-remove', { label })('ok');
   output.line(`Cluster "${target.name}" no longer uses etcd "${label}".`);

@@ -5,13 +5,13 @@ import { systemClock } from '../../../base/async/clock.js';
 import { refuse } from '../../../base/errors.js';
 import { exists } from '../../../base/owned-files.js';
 import { findRegistry } from '../../../cluster/registry/registry.js';
-import { ownUid } from '../../../config/folders.js';
-import type { Connection } from '../../../hosts/connection.js';
-import { knownHosts, logOf, readHost, refuseRemoved, storePool, type Host } from '../../../hosts/host.js';
-import { STALLED_MS } from '../../../hosts/limits.js';
-import { findProcess, signalProcess, startProcess, stopProcess } from '../../../hosts/processes.js';
-import { KEEPER } from '../../../process/launch.js';
-import { serviceManagerOf } from '../../../process/service-manager.js';
+import { ownUid } from '../../../pool/config/folders.js';
+import type { Connection } from '../../../cluster/hosts/connection.js';
+import { knownHosts, logOf, readHost, refuseRemoved, storePool, type Host } from '../../../cluster/hosts/host.js';
+import { STALLED_MS } from '../../../cluster/hosts/limits.js';
+import { findProcess, signalProcess, startProcess, stopProcess } from '../../../cluster/hosts/processes.js';
+import { KEEPER } from '../../../pool/process/launch.js';
+import { serviceManagerOf } from '../../../pool/process/service-manager.js';
 import { command } from '../../shared/command.js';
 import type { Context } from '../../shared/context.js';
 import { hostUnit, hostUnitName } from '../mounting/service-units.js';
@@ -52,11 +52,11 @@ export async function stopHost(host: Host, forGood = false): Promise<void> {
   if (hasUnit && forGood) await rm(unitPath(host));
   await stopProcess(host, 'host');
   // A supervisor that was killed has left them running.
-  await (await import('../../../hosts/supervisor.js')).stopServices(host);
+  await (await import('../../../cluster/hosts/supervisor.js')).stopServices(host);
 }
 
 export async function withConnection<T>({ output }: Context, host: Host, use: (connection: Connection) => Promise<T>): Promise<T> {
-  const { Connection } = await import('../../../hosts/connection.js');
+  const { Connection } = await import('../../../cluster/hosts/connection.js');
   const connection = await Connection.open(host, (state) => output.progress('Waiting', { state }));
   return use(connection).finally(() => {
     connection.close();
@@ -82,13 +82,13 @@ of its hosts run.`,
   if (known === undefined && host.plan === undefined)
     refuse('EINVAL', 'this host has not finished joining', 'Repeat "ostraka cluster join".');
   if (newEtcd && known !== undefined)
-    await withConnection(context, host, async (connection) => (await import('../../../hosts/set-up.js')).refoundEtcd(connection, known));
+    await withConnection(context, host, async (connection) => (await import('../../../cluster/hosts/set-up.js')).refoundEtcd(connection, known));
   await startHost(context, host);
   if (wait)
     await withConnection(context, host, async (connection) => {
       let withNodes = false;
       await connection.until(async () => void (withNodes = (await findRegistry(connection.kv)) !== undefined));
-      await (await import('../../../hosts/readiness.js')).awaitServices(connection, { withNodes, ignoresEtcd: true });
+      await (await import('../../../cluster/hosts/readiness.js')).awaitServices(connection, { withNodes, ignoresEtcd: true });
     });
   output.line(`Host "${host.name}" of cluster "${pool}" is ${wait ? 'running' : 'starting'}.`);
   output.result({ name: pool, host: host.name });
@@ -112,8 +112,8 @@ export const clusterHost = command('cluster-host', 'supervise the services of a 
   const host = await readHost(folders, pool);
   if (host.id !== id) refuse('EINVAL', 'this host has another id', `Run: ostraka cluster start ${pool}`);
   const [{ superviseHost }, { stderrLog }] = await Promise.all([
-    import('../../../hosts/supervisor.js'),
-    import('../../../process/logger.js'),
+    import('../../../cluster/hosts/supervisor.js'),
+    import('../../../pool/process/logger.js'),
   ]);
   const ready = () => serviceManagerOf(process.env, process.pid)?.ready(systemClock, `Host ${host.name} of cluster ${pool}`);
   await superviseHost(host, await stderrLog(pool, logOf(host, 'host')), ready);

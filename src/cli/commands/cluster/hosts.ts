@@ -7,14 +7,14 @@ import { plural } from '../../../base/plural.js';
 import { shellWord } from '../../../base/printable.js';
 import { formatCode, parseCode, type Code } from '../../../base/values/code.js';
 import { activeHosts, type HostList } from '../../../cluster/registry/hosts.js';
-import { checkCode, defaultCode } from '../../../config/code.js';
-import { isPoolName } from '../../../config/pool-definition.js';
-import { checkCertificate, DEFAULT_LISTEN, formatListen, isExposed, parseListen } from '../../../config/s3-settings.js';
-import { isStoreAddress } from '../../../disk/identity/disk-opener.js';
-import { invite as issueInvitation, parseInvitation } from '../../../hosts/admission.js';
-import { PORT_OFFSETS, readHost, storePool, updateFile } from '../../../hosts/host.js';
-import { HOSTS_MIN, MEMBERS_MAX } from '../../../hosts/limits.js';
-import type { WantedHost } from '../../../hosts/set-up.js';
+import { checkCode, defaultCode } from '../../../pool/config/code.js';
+import { isPoolName } from '../../../pool/config/pool-definition.js';
+import { checkCertificate, DEFAULT_LISTEN, formatListen, isExposed, parseListen } from '../../../pool/config/s3-settings.js';
+import { isStoreAddress } from '../../../data/disk/identity/disk-opener.js';
+import { invite as issueInvitation, parseInvitation } from '../../../cluster/hosts/admission.js';
+import { PORT_OFFSETS, readHost, storePool, updateFile } from '../../../cluster/hosts/host.js';
+import { HOSTS_MIN, MEMBERS_MAX } from '../../../cluster/hosts/limits.js';
+import type { WantedHost } from '../../../cluster/hosts/set-up.js';
 import { readPassword } from '../../keys/read-secret.js';
 import { beginAction } from '../../shared/audited.js';
 import { command, type Session } from '../../shared/command.js';
@@ -23,7 +23,7 @@ import { formatTime, nowSeconds } from '../../shared/values.js';
 import { listeningOf } from '../s3/servers.js';
 import { startHost, withConnection } from './host-service.js';
 import { inRange, LEASE_OPTION, leaseSecondsOf, NODE_OPTIONS, parseAdvertised, PEER_PORT } from './node-options.js';
-import { PARTITIONS_MAX } from '../../../config/limits.js';
+import { PARTITIONS_MAX } from '../../../pool/config/limits.js';
 
 const INVITATION_SECONDS = 3600;
 const DISKS = 'an empty directory on each disk of this host';
@@ -109,7 +109,7 @@ be installed. If the command is interrupted, repeat it.`,
   checkCode(code, Array.from({ length: hosts }));
   const partitions = inRange(given.partitions ?? String(hosts), '--partitions', 1, PARTITIONS_MAX);
   const [wanted, plan] = [await wantedHost(name, given), { hosts, code: formatCode(code), partitions, lease: leaseSecondsOf(given.lease) }];
-  const { prepareFounder, foundCluster } = await import('../../../hosts/set-up.js');
+  const { prepareFounder, foundCluster } = await import('../../../cluster/hosts/set-up.js');
   const { host, store } = await prepareFounder(folders, { ...wanted, plan });
   const isService = await startHost(context, host);
   await withConnection(context, host, (connection) => foundCluster(connection, plan, store));
@@ -162,7 +162,7 @@ export async function joinInvited(
   const { folders, output, pool: name } = session;
   const wanted = await wantedHost(name, given);
   const invitation = parseInvitation(await readPassword(session, file, '--invite-file', 'once'), name);
-  const { prepareJoiner, enlist, completeJoin } = await import('../../../hosts/set-up.js');
+  const { prepareJoiner, enlist, completeJoin } = await import('../../../cluster/hosts/set-up.js');
   const { host, store } = await prepareJoiner(folders, wanted, invitation);
   const warnings = warningsOf(wanted, store);
   const [isService, serves, list] = await withConnection(session, host, async (connection): Promise<[boolean, boolean, HostList]> => {
@@ -200,7 +200,7 @@ many as the code has shards. Otherwise join a new host first, or replace a dead
 one with "cluster join --replace".`,
   examples: ['big --host h2'],
 }).action(async ({ context, folders, output, pool }, { host: name, dead = false }) => {
-  const { retireHost } = await import('../../../hosts/removal.js');
+  const { retireHost } = await import('../../../cluster/hosts/removal.js');
   await withConnection(context, await readHost(folders, pool), (connection) => retireHost(connection, name, dead));
   await beginAction(context, pool, 'cluster-retire', { host: name, dead })('ok');
   output.line(`Host "${name}" has left cluster "${pool}", and is shut out.`);

@@ -6,7 +6,7 @@ import { OperatingError, ignoreFailure, refuse } from '../../../base/errors.js';
 import { parseDuration } from '../../../base/values/duration.js';
 import { parseCount } from '../../../base/values/number.js';
 import { LEASE_SECONDS } from '../../../cluster/registry/records.js';
-import { DEFAULT_LISTEN, parseListen } from '../../../config/s3-settings.js';
+import { DEFAULT_LISTEN, parseListen } from '../../../pool/config/s3-settings.js';
 import { invalid } from '../../shared/parameters.js';
 import { parseServerUrl } from './etcd-options.js';
 

@@ -5,10 +5,10 @@ import { plural } from '../../../base/plural.js';
 import { parseCount } from '../../../base/values/number.js';
 import type { KeyValueStore } from '../../../cluster/api/key-value.js';
 import { newPartitionKey } from '../../../cluster/api/keys.js';
-import { partitionName } from '../../../config/partition-name.js';
+import { partitionName } from '../../../pool/config/partition-name.js';
 import { partitionsOf, readRegistry } from '../../../cluster/registry/registry.js';
 import { rollbackError } from '../../../cluster/registry/rollback.js';
-import { findDefinition, nameTaken, readDefinition } from '../../../config/pool-definition.js';
+import { findDefinition, nameTaken, readDefinition } from '../../../pool/config/pool-definition.js';
 import { unlockPool } from '../../keys/unlock-pool.js';
 import { beginAction } from '../../shared/audited.js';
 import { command, noun } from '../../shared/command.js';
@@ -16,7 +16,7 @@ import type { Context } from '../../shared/context.js';
 import { invalid } from '../../shared/parameters.js';
 import { askDaemon } from '../../shared/with-pool.js';
 import { withEtcd } from './etcd-options.js';
-import { PARTITIONS_MAX } from '../../../config/limits.js';
+import { PARTITIONS_MAX } from '../../../pool/config/limits.js';
 
 const POLL_MS = 100;
 /** An empty partition starts within seconds, but the time also covers a failover of another one. */
@@ -65,7 +65,7 @@ partition cannot be removed. An interrupted command can be repeated, and with
     return refuse('ENOENT', `this machine is not a node of a cluster named "${pool}"`, 'Run the command on a node.');
   const { name } = cluster;
   const clusterKeys = await unlockPool(context, await readDefinition(folders, name));
-  const { addPartition } = await import('../../../node/growth/add-partition.js');
+  const { addPartition } = await import('../../../cluster/node/growth/add-partition.js');
   await withEtcd(cluster, async (kv) => {
     const { partitions } = (await readRegistry(kv)).config;
     const isFinished = (await kv.transact([{ key: newPartitionKey(partitions - 1), createRevision: 0 }], [])).succeeded;

@@ -1,6 +1,6 @@
 /** `ostraka cluster scope`: chooses what the name of a cluster stands for. */
 import { remoteCommand } from '../../shared/command.js';
-import { SCOPES } from '../../../config/cluster-settings.js';
+import { SCOPES } from '../../../pool/config/cluster-settings.js';
 
 export const scope = remoteCommand('scope', "show or change whether a cluster's name means all partitions", {
   takes: { '<NAME>': 'the cluster', '[SCOPE]': { about: 'all partitions, or only one, which is partition 0', choices: SCOPES } },

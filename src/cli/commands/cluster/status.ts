@@ -1,13 +1,13 @@
 /** `ostraka cluster status`: shows etcd, the hosts, the nodes and the partitions. */
 import { requestStatus } from '../../../admin/client/pool-status.js';
 import { OperatingError, asOperatingError, ignoreFailure, isErrno, refuse } from '../../../base/errors.js';
-import type { ClusterReport, EtcdReport, HostReport, PartitionReport } from '../../../monitoring/api/cluster-report.js';
+import type { ClusterReport, EtcdReport, HostReport, PartitionReport } from '../../../admin/monitoring/api/cluster-report.js';
 import { readClusterReport, readEtcdReports } from '../../../cluster/registry/report.js';
 import { activeHosts, findHosts, hostReports } from '../../../cluster/registry/hosts.js';
-import { findDefinition } from '../../../config/pool-definition.js';
-import { findHost, knownHosts, refuseRemoved } from '../../../hosts/host.js';
-import { backupGaps } from '../../../monitoring/api/backup-gaps.js';
-import type { PoolHealth, StatusReport } from '../../../monitoring/api/status-report.js';
+import { findDefinition } from '../../../pool/config/pool-definition.js';
+import { findHost, knownHosts, refuseRemoved } from '../../../cluster/hosts/host.js';
+import { backupGaps } from '../../../admin/monitoring/api/backup-gaps.js';
+import type { PoolHealth, StatusReport } from '../../../admin/monitoring/api/status-report.js';
 import { remoteCommand } from '../../shared/command.js';
 import type { Context } from '../../shared/context.js';
 import { printCopies } from '../reports.js';

@@ -2,11 +2,11 @@
 import { requestStatus } from '../../../admin/client/pool-status.js';
 import type { AnswerOf, Client } from '../../../admin/operations.js';
 import { plural } from '../../../base/plural.js';
-import { describeItem, PART_NAMES, type MetadataPart, type MetadataReport } from '../../../durability/metadata/report.js';
-import { RELEASED_JOB_FIELDS } from '../../../monitoring/api/json.js';
-import type { ProblemCode } from '../../../monitoring/api/status-report.js';
+import { describeItem, PART_NAMES, type MetadataPart, type MetadataReport } from '../../../engine/durability/metadata/report.js';
+import { RELEASED_JOB_FIELDS } from '../../../admin/monitoring/api/json.js';
+import type { ProblemCode } from '../../../admin/monitoring/api/status-report.js';
 import type { CheckResult, FindingList } from '../../../pool/jobs/check-job.js';
-import type { AuditState } from '../../../quorum/api/audit.js';
+import type { AuditState } from '../../../metadata/quorum/api/audit.js';
 import { remoteCommand } from '../../shared/command.js';
 import { exitCodes } from '../../shared/exit-codes.js';
 import { printHealth } from '../../shared/health.js';

@@ -1,6 +1,6 @@
 /** `ostraka compact`: starts, watches and cancels the job that reclaims the space of deleted and overwritten data. */
-import { isActive } from '../../../durability/jobs/progress.js';
-import { compactSentences } from '../../../monitoring/api/space-text.js';
+import { isActive } from '../../../engine/durability/jobs/progress.js';
+import { compactSentences } from '../../../admin/monitoring/api/space-text.js';
 import { remoteCommand } from '../../shared/command.js';
 import { POOL } from '../../shared/parameters.js';
 import { controlJob, RATE, waitsFor } from '../../shared/watch-job.js';

@@ -2,8 +2,8 @@
 import type { Client } from '../../../admin/operations.js';
 import { formatDuration } from '../../../base/values/duration.js';
 import { formatBytes } from '../../../base/values/size.js';
-import { isActive } from '../../../durability/jobs/progress.js';
-import { dedupSentences } from '../../../monitoring/api/dedup-text.js';
+import { isActive } from '../../../engine/durability/jobs/progress.js';
+import { dedupSentences } from '../../../admin/monitoring/api/dedup-text.js';
 import { remoteCommand } from '../../shared/command.js';
 import type { Output } from '../../shared/output.js';
 import { POOL } from '../../shared/parameters.js';

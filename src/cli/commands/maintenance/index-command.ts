@@ -6,7 +6,7 @@ import type { Client } from '../../../admin/operations.js';
 import { asOperatingError, ignoreFailure, refuse } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
 import { formatBytes } from '../../../base/values/size.js';
-import { readDefinition } from '../../../config/pool-definition.js';
+import { readDefinition } from '../../../pool/config/pool-definition.js';
 import { noun, command, remoteCommand, type Session } from '../../shared/command.js';
 import { refuseLockedPool } from '../../shared/locked-pool.js';
 import type { Output } from '../../shared/output.js';
@@ -59,7 +59,7 @@ cluster, the FILE "checkpoint:" lists the checkpoints in its stores.`,
     const definition = await readDefinition(folders, pool);
     if (definition.cluster === undefined || !file.startsWith(CHECKPOINT))
       return recoverFrom(context, { kind: 'import', path: resolve(file) }, yes);
-    const { findCheckpoint } = await import('../../../node/partition/checkpoint-file.js');
+    const { findCheckpoint } = await import('../../../cluster/node/partition/checkpoint-file.js');
     return recoverFrom(context, await findCheckpoint(folders, definition, file.slice(CHECKPOINT.length)), yes);
   }),
   remoteCommand('backup|snapshot', 'write an index backup to the disks now; by default this happens once a day', {

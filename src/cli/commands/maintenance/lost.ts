@@ -5,7 +5,7 @@ import { must } from '../../../base/assert.js';
 import { OperatingError, refuse } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
 import { formatBytes } from '../../../base/values/size.js';
-import type { FileId } from '../../../durability/recover/lost-file.js';
+import type { FileId } from '../../../engine/durability/recover/lost-file.js';
 import { noun, remoteCommand, type Session } from '../../shared/command.js';
 import { typedPaths } from '../../shared/output.js';
 import { POOL, needsConfirmation } from '../../shared/parameters.js';

@@ -7,10 +7,10 @@ import { ignoreFailure, OperatingError, refuse } from '../../../base/errors.js';
 import { createTemporary } from '../../../base/owned-files.js';
 import { plural } from '../../../base/plural.js';
 import { formatBytes } from '../../../base/values/size.js';
-import type { Folders } from '../../../config/folders.js';
-import { findDefinition, readDefinition, type PoolDefinition } from '../../../config/pool-definition.js';
-import { Progress } from '../../../durability/jobs/progress.js';
-import type { PartitionPlan, RecoveredCluster } from '../../../node/partition/recover-cluster.js';
+import type { Folders } from '../../../pool/config/folders.js';
+import { findDefinition, readDefinition, type PoolDefinition } from '../../../pool/config/pool-definition.js';
+import { Progress } from '../../../engine/durability/jobs/progress.js';
+import type { PartitionPlan, RecoveredCluster } from '../../../cluster/node/partition/recover-cluster.js';
 import {
   discardUnknownData,
   Recovery,
@@ -19,7 +19,7 @@ import {
   type RecoverySource,
   type RecoveryOptions,
 } from '../../../pool/offline/recover-pool.js';
-import { checkDescriptorLimit } from '../../../storage/segments/descriptor-budget.js';
+import { checkDescriptorLimit } from '../../../data/storage/segments/descriptor-budget.js';
 import { unlockToOpen } from '../../keys/unlock-pool.js';
 import { audited } from '../../shared/audited.js';
 import { command, type Session } from '../../shared/command.js';
@@ -127,7 +127,7 @@ async function withAccess<T>(context: Context, definition: PoolDefinition, work:
   const { folders } = context;
   const keys = await unlockToOpen(context, definition);
   if (definition.cluster === undefined) return work({ folders, definition, keys, log: quiet });
-  const lead = await (await import('../../../node/partition/lead-offline.js')).leadDefinedPartition(folders, definition, keys, quiet);
+  const lead = await (await import('../../../cluster/node/partition/lead-offline.js')).leadDefinedPartition(folders, definition, keys, quiet);
   return work({ folders, definition, keys, log: quiet, environment: lead.environment }).finally(() => lead.release());
 }
 
@@ -291,8 +291,8 @@ async function recoverWithoutEtcd(context: Context, target: FoundCluster, disk: 
   if (target.own === undefined && disk.length === 0)
     refuse('EINVAL', `this machine does not know the stores of cluster "${name}"`, 'Give them with --disk.');
   const { parseStoreDisks } = await import('../../../pool/members/store-disks.js');
-  const { takeLocalLock } = await import('../../../node/partition/local-lock.js');
-  const { planClusterRecovery, recoverCluster } = await import('../../../node/partition/recover-cluster.js');
+  const { takeLocalLock } = await import('../../../cluster/node/partition/local-lock.js');
+  const { planClusterRecovery, recoverCluster } = await import('../../../cluster/node/partition/recover-cluster.js');
   const { unlockSlots } = await import('../../keys/find-key.js');
   const disks = parseStoreDisks(disk, []).map(({ address }) => address);
   await withEtcd(target, async (kv) => {

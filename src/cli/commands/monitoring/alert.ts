@@ -8,8 +8,8 @@ import { deliverWithoutDaemon, recordServiceFailure } from '../../../admin/clien
 import { asOperatingError, ignoreFailure, isErrno, OperatingError, orElse, refuse } from '../../../base/errors.js';
 import type { Log } from '../../../base/log.js';
 import { plural } from '../../../base/plural.js';
-import { readDefinition, type PoolDefinition } from '../../../config/pool-definition.js';
-import { deliveryReport } from '../../../monitoring/alerts/dispatcher.js';
+import { readDefinition, type PoolDefinition } from '../../../pool/config/pool-definition.js';
+import { deliveryReport } from '../../../admin/monitoring/alerts/dispatcher.js';
 import {
   readReceivers,
   adding,
@@ -22,11 +22,11 @@ import {
   shownTarget,
   WEBHOOK_FORMATS,
   type Receiver,
-} from '../../../monitoring/alerts/receivers.js';
-import { sendTest } from '../../../monitoring/alerts/send.js';
-import { missingText } from '../../../monitoring/api/cluster-text.js';
-import { SEVERITIES, type AlertTest, type DeliveryReport, type ReceiverReport } from '../../../monitoring/api/event-report.js';
-import { readEventState } from '../../../monitoring/events/event-store.js';
+} from '../../../admin/monitoring/alerts/receivers.js';
+import { sendTest } from '../../../admin/monitoring/alerts/send.js';
+import { missingText } from '../../../admin/monitoring/api/cluster-text.js';
+import { SEVERITIES, type AlertTest, type DeliveryReport, type ReceiverReport } from '../../../admin/monitoring/api/event-report.js';
+import { readEventState } from '../../../admin/monitoring/events/event-store.js';
 import { readSecretFile } from '../../keys/read-secret.js';
 import { audited } from '../../shared/audited.js';
 import { noun, command, remoteCommand, type Session } from '../../shared/command.js';

@@ -1,7 +1,7 @@
 /** The options that say where an alert's mail goes, and through which server. */
 import { isErrno, refuse } from '../../../base/errors.js';
-import { parseListen } from '../../../config/s3-settings.js';
-import { isOwnMachine, SMTP_SECURITIES, type SmtpServer } from '../../../monitoring/alerts/receivers.js';
+import { parseListen } from '../../../pool/config/s3-settings.js';
+import { isOwnMachine, SMTP_SECURITIES, type SmtpServer } from '../../../admin/monitoring/alerts/receivers.js';
 import type { KeyContext } from '../../keys/key-context.js';
 import { readPassword } from '../../keys/read-secret.js';
 import type { Given } from '../../shared/parameters.js';

@@ -16,8 +16,8 @@ import { basename, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { poolStatus } from '../../../admin/client/pool-status.js';
 import { crashOnBug, OperatingError } from '../../../base/errors.js';
-import { isKnownMountOption, mountOptionWarnings, splitMountOptions } from '../../../config/mount-options.js';
-import { definedPools, readDefinition } from '../../../config/pool-definition.js';
+import { isKnownMountOption, mountOptionWarnings, splitMountOptions } from '../../../pool/config/mount-options.js';
+import { definedPools, readDefinition } from '../../../pool/config/pool-definition.js';
 import { mountsAt } from '../../../frontend/fuse/mount-table.js';
 import { mayMount } from '../../../frontend/fuse/stale-mount.js';
 import { command } from '../../shared/command.js';
@@ -28,7 +28,7 @@ import { poolsAt } from '../../shared/pool-arguments.js';
 import { mountPool } from './mount.js';
 import { runProgram, readText } from './system.js';
 import { unmountPool } from './unmount.js';
-import { fstabLines } from '../../../config/fstab.js';
+import { fstabLines } from '../../../pool/config/fstab.js';
 
 /** mount(8): "mount failure". */
 const EXIT_MOUNT_FAILED = 32;

@@ -6,9 +6,9 @@ import { join, resolve, dirname, isAbsolute } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { DEBIAN_COMMAND, isDebianPackage } from '../../../base/debian-layout.js';
 import { OperatingError, asOperatingError, ignoreFailure, orElse } from '../../../base/errors.js';
-import { ownUid } from '../../../config/folders.js';
+import { ownUid } from '../../../pool/config/folders.js';
 import type { PhysicalPath } from '../../../frontend/fuse/physical-path.js';
-import { fstabLines } from '../../../config/fstab.js';
+import { fstabLines } from '../../../pool/config/fstab.js';
 
 /** How much of a failed program's standard error is kept for the message. */
 const STDERR_CHARACTERS_MAX = 2000;

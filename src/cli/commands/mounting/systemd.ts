@@ -6,12 +6,12 @@ import { crashOnBug, OperatingError, orElse, ignoreFailure, refuse } from '../..
 import { exists } from '../../../base/owned-files.js';
 import { printable, shellWord } from '../../../base/printable.js';
 import { checkCalendar, shortestGapDays } from '../../../base/values/calendar.js';
-import { partitionName } from '../../../config/partition-name.js';
-import { connectionVariables, secretVariables } from '../../../config/connection-variables.js';
-import { ownUid, type Folders } from '../../../config/folders.js';
-import { mountOptionWarnings, splitMountOptions, parseMountOptions } from '../../../config/mount-options.js';
-import { checkPoolName, definedPools, readDefinition, type PoolDefinition } from '../../../config/pool-definition.js';
-import { isStoreAddress } from '../../../disk/identity/disk-opener.js';
+import { partitionName } from '../../../pool/config/partition-name.js';
+import { connectionVariables, secretVariables } from '../../../pool/config/connection-variables.js';
+import { ownUid, type Folders } from '../../../pool/config/folders.js';
+import { mountOptionWarnings, splitMountOptions, parseMountOptions } from '../../../pool/config/mount-options.js';
+import { checkPoolName, definedPools, readDefinition, type PoolDefinition } from '../../../pool/config/pool-definition.js';
+import { isStoreAddress } from '../../../data/disk/identity/disk-opener.js';
 import { mountTable, mountOf } from '../../../frontend/fuse/mount-table.js';
 import { credentialName } from '../../keys/key-context.js';
 import { checkKeyFilePlace, pathToRemember, placesOf } from '../../keys/read-secret.js';

@@ -8,11 +8,11 @@ import { OperatingError, orElse, ignoreFailure, refuse } from '../../../base/err
 import { plural } from '../../../base/plural.js';
 import { shellWord } from '../../../base/printable.js';
 import { formatBytes } from '../../../base/values/size.js';
-import { daemonPaths } from '../../../config/folders.js';
-import { readDefinition, type PoolDefinition } from '../../../config/pool-definition.js';
+import { daemonPaths } from '../../../pool/config/folders.js';
+import { readDefinition, type PoolDefinition } from '../../../pool/config/pool-definition.js';
 import { mountTable } from '../../../frontend/fuse/mount-table.js';
 import { MOUNT_TYPE, cleanStaleMount } from '../../../frontend/fuse/stale-mount.js';
-import { daemonCommand } from '../../../process/launch.js';
+import { daemonCommand } from '../../../pool/process/launch.js';
 import { command } from '../../shared/command.js';
 import type { Context } from '../../shared/context.js';
 import { POOL } from '../../shared/parameters.js';

@@ -5,7 +5,7 @@ import { systemClock } from '../../../base/async/clock.js';
 import { refuse } from '../../../base/errors.js';
 import { exists } from '../../../base/owned-files.js';
 import { plural } from '../../../base/plural.js';
-import { resolvePlace } from '../../../disk/places.js';
+import { resolvePlace } from '../../../data/disk/places.js';
 import { beginAction } from '../../shared/audited.js';
 import { command } from '../../shared/command.js';
 import { refuseLockedPool } from '../../shared/locked-pool.js';

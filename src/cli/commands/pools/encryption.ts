@@ -23,9 +23,9 @@ import { ignoreFailure, OperatingError, refuse } from '../../../base/errors.js';
 import { exists } from '../../../base/owned-files.js';
 import { plural } from '../../../base/plural.js';
 import { formatMoment } from '../../../base/values/moment.js';
-import type { Folders } from '../../../config/folders.js';
-import { changeDefinition, readDefinition, type PoolDefinition, definitionPath } from '../../../config/pool-definition.js';
-import type { Superblock } from '../../../disk/identity/superblock.js';
+import type { Folders } from '../../../pool/config/folders.js';
+import { changeDefinition, readDefinition, type PoolDefinition, definitionPath } from '../../../pool/config/pool-definition.js';
+import type { Superblock } from '../../../data/disk/identity/superblock.js';
 import { unlockSlots } from '../../keys/find-key.js';
 import {
   checkKeyFilePlace,

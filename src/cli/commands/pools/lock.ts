@@ -7,7 +7,7 @@ import type { ControlRequest, Client } from '../../../admin/operations.js';
 import { asOperatingError, isErrno, OperatingError, refuse } from '../../../base/errors.js';
 import { plural } from '../../../base/plural.js';
 import { formatMoment, parseEnd } from '../../../base/values/moment.js';
-import type { LockStep } from '../../../objects/locks/locker.js';
+import type { LockStep } from '../../../engine/objects/locks/locker.js';
 import { remoteCommand } from '../../shared/command.js';
 import type { Output } from '../../shared/output.js';
 import { withPath, ON_POOL } from '../../shared/path-on-pool.js';

@@ -7,9 +7,9 @@ import { asOperatingError, OperatingError, refuse } from '../../../base/errors.j
 import { plural } from '../../../base/plural.js';
 import { isUnlimited, parseCount } from '../../../base/values/number.js';
 import { formatBytes, parseSize } from '../../../base/values/size.js';
-import type { QuotaUsage } from '../../../monitoring/api/quota-report.js';
-import { isNearlyFull, usedShare } from '../../../monitoring/api/quota-share.js';
-import type { StatusReport } from '../../../monitoring/api/status-report.js';
+import type { QuotaUsage } from '../../../admin/monitoring/api/quota-report.js';
+import { isNearlyFull, usedShare } from '../../../admin/monitoring/api/quota-share.js';
+import type { StatusReport } from '../../../admin/monitoring/api/status-report.js';
 import { noun, remoteCommand, type Session } from '../../shared/command.js';
 import { allPools } from '../../shared/health.js';
 import type { Output, Cell } from '../../shared/output.js';

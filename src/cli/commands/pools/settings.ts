@@ -1,7 +1,7 @@
 /** `ostraka settings`: shows and changes the settings of a pool. */
 import type { AnswerOf } from '../../../admin/operations.js';
 import { asOperatingError, refuse } from '../../../base/errors.js';
-import { changeDefinition, readDefinition, type PoolDefinition } from '../../../config/pool-definition.js';
+import { changeDefinition, readDefinition, type PoolDefinition } from '../../../pool/config/pool-definition.js';
 import {
   effectiveSettings,
   settingKey,
@@ -10,8 +10,8 @@ import {
   type StoredSettings,
   type SettingKey,
   CACHE_FIELDS,
-} from '../../../config/settings.js';
-import { ownCaches } from '../../../process/own-memory.js';
+} from '../../../pool/config/settings.js';
+import { ownCaches } from '../../../pool/process/own-memory.js';
 import { audited } from '../../shared/audited.js';
 import { remoteCommand, type Session } from '../../shared/command.js';
 import { POOL } from '../../shared/parameters.js';

@@ -3,7 +3,7 @@ import { isAbsolute } from 'node:path';
 import { OperatingError } from '../../../base/errors.js';
 import { exists } from '../../../base/owned-files.js';
 import { SNAPSHOTS_NAME } from '../../../frontend/fuse/session/snapshot-directory.js';
-import { CONTROL_NAME } from '../../../namespace/api/namespace.js';
+import { CONTROL_NAME } from '../../../engine/namespace/api/namespace.js';
 import { inPool } from '../../shared/path-on-pool.js';
 
 /** The most failures, and the most omissions, in the JSON document. Standard error has them all. */

@@ -8,8 +8,8 @@ import { asOperatingError, OperatingError, refuse } from '../../../base/errors.j
 import { plural } from '../../../base/plural.js';
 import { parseCount } from '../../../base/values/number.js';
 import { formatBytes } from '../../../base/values/size.js';
-import { Progress } from '../../../durability/jobs/progress.js';
-import type { RestoreProgress } from '../../../namespace/api/snapshots.js';
+import { Progress } from '../../../engine/durability/jobs/progress.js';
+import type { RestoreProgress } from '../../../engine/namespace/api/snapshots.js';
 import { NO_SCHEDULE, PERIODS, timeName, type Schedule, type ScheduleChange } from '../../../pool/jobs/snapshot-schedule.js';
 import { SCHEDULE_COUNT_MAX } from '../../../pool/limits.js';
 import { noun, remoteCommand, type Session } from '../../shared/command.js';

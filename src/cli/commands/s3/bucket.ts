@@ -11,7 +11,7 @@ import { DAY_MS } from '../../../base/limits.js';
 import { plural } from '../../../base/plural.js';
 import { parseDuration } from '../../../base/values/duration.js';
 import { BYPASS_CHOICES } from '../../../frontend/s3/api/object-lock.js';
-import { DEFAULT_RETENTION_MAX } from '../../../namespace/limits.js';
+import { DEFAULT_RETENTION_MAX } from '../../../engine/namespace/limits.js';
 import { noun, remoteCommand, type Session } from '../../shared/command.js';
 import type { Output, Cell } from '../../shared/output.js';
 import { POOL, parseOwnerId, invalid, type Given } from '../../shared/parameters.js';

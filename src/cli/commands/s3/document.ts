@@ -2,7 +2,7 @@
 import { Buffer, isUtf8 } from 'node:buffer';
 import { createReadStream } from 'node:fs';
 import { asOperatingError, OperatingError, refuse } from '../../../base/errors.js';
-import { ACCOUNT_LIMITS } from '../../../namespace/limits.js';
+import { ACCOUNT_LIMITS } from '../../../engine/namespace/limits.js';
 
 /** Reads a file, or standard input. It accepts the AWS CLI's file:// before a path. */
 export async function readBytes(file: string | undefined, what: string, bytesMax: number): Promise<Buffer> {

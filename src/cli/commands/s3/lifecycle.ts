@@ -7,8 +7,8 @@ import { parseDuration } from '../../../base/values/duration.js';
 import { parseEnd } from '../../../base/values/moment.js';
 import { formatBytes, parseSize } from '../../../base/values/size.js';
 import { filterOf, type Moment, type Noncurrent, type Rule } from '../../../frontend/s3/lifecycle/configuration.js';
-import { heldText } from '../../../namespace/api/lifecycle.js';
-import { BUCKET_SETTINGS_BYTES_MAX } from '../../../namespace/limits.js';
+import { heldText } from '../../../engine/namespace/api/lifecycle.js';
+import { BUCKET_SETTINGS_BYTES_MAX } from '../../../engine/namespace/limits.js';
 import {
   addStep,
   noTotals,

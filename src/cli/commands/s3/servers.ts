@@ -5,9 +5,9 @@ import type { ControlRequest, AnswerOf } from '../../../admin/operations.js';
 import { systemRandom } from '../../../base/async/clock.js';
 import { refuse, ignoreFailure } from '../../../base/errors.js';
 import { parseCount } from '../../../base/values/number.js';
-import { nodeNotRunning } from '../../../config/cluster-settings.js';
-import { consoleListen, type ConsoleSettings } from '../../../config/console-settings.js';
-import { storeS3Settings, readDefinition, storeConsoleSettings } from '../../../config/pool-definition.js';
+import { nodeNotRunning } from '../../../pool/config/cluster-settings.js';
+import { consoleListen, type ConsoleSettings } from '../../../pool/config/console-settings.js';
+import { storeS3Settings, readDefinition, storeConsoleSettings } from '../../../pool/config/pool-definition.js';
 import {
   checkCertificate,
   s3Listen,
@@ -19,12 +19,12 @@ import {
   parseListen,
   type Listening,
   WORKERS_MAX,
-} from '../../../config/s3-settings.js';
+} from '../../../pool/config/s3-settings.js';
 import { LINK_SECONDS } from '../../../frontend/console/api/limits.js';
 import { digestOf, newSecret } from '../../../frontend/console/api/secrets.js';
 import { LIMIT_NAMES, limitMax, resolveLimits, type LimitName } from '../../../frontend/s3/api/load.js';
 import { parseNetwork } from '../../../frontend/s3/policy/scalars.js';
-import { s3Report, type S3Report, type ConsoleReport, consoleReport } from '../../../monitoring/api/server-report.js';
+import { s3Report, type S3Report, type ConsoleReport, consoleReport } from '../../../admin/monitoring/api/server-report.js';
 import { readPassword } from '../../keys/read-secret.js';
 import { audited } from '../../shared/audited.js';
 import { noun, command, remoteCommand, type Session } from '../../shared/command.js';

@@ -1,5 +1,5 @@
 /** `ostraka token`: manages the tokens of the admin API. */
-import { readDefinition } from '../../../config/pool-definition.js';
+import { readDefinition } from '../../../pool/config/pool-definition.js';
 import { noun, remoteCommand } from '../../shared/command.js';
 import { POOL, names, parseExpiry } from '../../shared/parameters.js';
 import { noneYet, formatDay, formatNames } from '../../shared/values.js';

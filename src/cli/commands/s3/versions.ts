@@ -7,7 +7,7 @@ import type { Client } from '../../../admin/operations.js';
 import type { VersionReport, VersionPiece } from '../../../admin/versions/operations.js';
 import { asOperatingError, ignoreFailure, isErrno, OperatingError, refuse } from '../../../base/errors.js';
 import { formatBytes } from '../../../base/values/size.js';
-import { ROOT_INO } from '../../../index/schema/inode-row.js';
+import { ROOT_INO } from '../../../metadata/index/schema/inode-row.js';
 import { remoteCommand } from '../../shared/command.js';
 import type { Output } from '../../shared/output.js';
 import { withPath, ON_POOL } from '../../shared/path-on-pool.js';

@@ -1,10 +1,10 @@
 /** `ostraka website`: turns the address of websites on and off, and makes buckets websites. */
 import type { WebsiteReport } from '../../../admin/websites/operations.js';
 import { refuse } from '../../../base/errors.js';
-import { readDefinition, storeWebsiteSettings } from '../../../config/pool-definition.js';
-import { checkCertificate, DEFAULT_WEBSITE_LISTEN, parseDomain, type WebsiteSettings } from '../../../config/s3-settings.js';
+import { readDefinition, storeWebsiteSettings } from '../../../pool/config/pool-definition.js';
+import { checkCertificate, DEFAULT_WEBSITE_LISTEN, parseDomain, type WebsiteSettings } from '../../../pool/config/s3-settings.js';
 import { WEBSITE_XML_BYTES_MAX } from '../../../frontend/s3/protocol/limits.js';
-import { websiteServerReport, type WebsiteServerReport } from '../../../monitoring/api/server-report.js';
+import { websiteServerReport, type WebsiteServerReport } from '../../../admin/monitoring/api/server-report.js';
 import { command, noun, remoteCommand, type Session } from '../../shared/command.js';
 import type { Output } from '../../shared/output.js';
 import { type Given, invalid, POOL } from '../../shared/parameters.js';

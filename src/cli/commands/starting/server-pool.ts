@@ -18,13 +18,13 @@ import {
   findDefinition,
   readDefinition,
   type PoolDefinition,
-} from '../../../config/pool-definition.js';
-import { newestState } from '../../../config/state-on-disks.js';
-import { withDirectory } from '../../../disk/identity/disk-opener.js';
-import { findPools, type FoundPool } from '../../../disk/identity/find-pools.js';
-import { STATE_DIRECTORY } from '../../../disk/identity/superblock-file.js';
-import { isMarked } from '../../../disk/identity/unfinished.js';
-import { placeOpener } from '../../../disk/places.js';
+} from '../../../pool/config/pool-definition.js';
+import { newestState } from '../../../pool/config/state-on-disks.js';
+import { withDirectory } from '../../../data/disk/identity/disk-opener.js';
+import { findPools, type FoundPool } from '../../../data/disk/identity/find-pools.js';
+import { STATE_DIRECTORY } from '../../../data/disk/identity/superblock-file.js';
+import { isMarked } from '../../../data/disk/identity/unfinished.js';
+import { placeOpener } from '../../../data/disk/places.js';
 import { createPool } from '../../../pool/offline/create-pool.js';
 import { findForeignDisks } from '../../../pool/pool-disks.js';
 import type { Context } from '../../shared/context.js';

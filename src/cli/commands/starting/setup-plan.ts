@@ -5,11 +5,11 @@ import { systemClock, systemRandom } from '../../../base/async/clock.js';
 import { ignoreFailure, refuse } from '../../../base/errors.js';
 import { exists } from '../../../base/owned-files.js';
 import { shellWord } from '../../../base/printable.js';
-import { normaliseDestination } from '../../../backup/open-destination.js';
-import { parseKeep } from '../../../backup/retention.js';
-import { isSshAddress } from '../../../backup/ssh/address.js';
-import { ownUid } from '../../../config/folders.js';
-import { readReceivers } from '../../../monitoring/alerts/receivers.js';
+import { normaliseDestination } from '../../../copies/backup/open-destination.js';
+import { parseKeep } from '../../../copies/backup/retention.js';
+import { isSshAddress } from '../../../copies/backup/ssh/address.js';
+import { ownUid } from '../../../pool/config/folders.js';
+import { readReceivers } from '../../../admin/monitoring/alerts/receivers.js';
 import { PERIODS } from '../../../pool/jobs/snapshot-schedule.js';
 import { readPassword } from '../../keys/read-secret.js';
 import type { Context } from '../../shared/context.js';
@@ -125,7 +125,7 @@ async function alertStep(context: Context, answers: Answers): Promise<Step> {
 async function keyForBackup(address: string, file: string): Promise<Command[]> {
   const commands = await newKey(file);
   if (commands.length === 0) return [];
-  const { findRepository } = await import('../../../backup/repository/open-repository.js');
+  const { findRepository } = await import('../../../copies/backup/repository/open-repository.js');
   const options = { address, clock: systemClock, random: systemRandom, signal: AbortSignal.timeout(PROBE_MS) };
   if ((await findRepository(options).catch(ignoreFailure))?.header !== undefined)
     refuse('ENOKEY', `${address} holds a backup already, and ${file} does not exist`, 'Give its key with --backup-key-file.');

@@ -1,7 +1,7 @@
 /** `ostraka notification` and `ostraka replication`: manage the rules that send the changes of a bucket to targets. */
 import type { AnswerOf } from '../../../admin/operations.js';
 import { refuse } from '../../../base/errors.js';
-import { ruleDetailText, ruleKeysText } from '../../../monitoring/api/targets-text.js';
+import { ruleDetailText, ruleKeysText } from '../../../admin/monitoring/api/targets-text.js';
 import { noun, remoteCommand } from '../../shared/command.js';
 import type { Output } from '../../shared/output.js';
 import { invalid, names, POOL, repeated } from '../../shared/parameters.js';

@@ -1,7 +1,7 @@
 /** The interface between the daemon and the console's server. `startConsole` in ../server.ts implements it. */
-import type { ObjectStore } from '../../../namespace/api/object-store.js';
-import type { PathStore } from '../../../namespace/api/path-store.js';
-import type { SnapshotStore } from '../../../namespace/api/snapshots.js';
+import type { ObjectStore } from '../../../engine/namespace/api/object-store.js';
+import type { PathStore } from '../../../engine/namespace/api/path-store.js';
+import type { SnapshotStore } from '../../../engine/namespace/api/snapshots.js';
 import type { S3Response } from '../../s3/api/exchange.js';
 import type { S3Server, S3ServerOptions } from '../../s3/api/server.js';
 import type { SiteRequest, Site } from '../../s3/api/site.js';

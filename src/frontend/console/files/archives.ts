@@ -9,9 +9,9 @@ import { must } from '../../../base/assert.js';
 import type { Clock } from '../../../base/async/clock.js';
 import { asOperatingError, OperatingError, refuse } from '../../../base/errors.js';
 import { MiB } from '../../../base/limits.js';
-import { S_IFDIR, S_IFLNK, S_IFREG } from '../../../namespace/api/modes.js';
-import type { EntryDetails, Path, PathStore } from '../../../namespace/api/path-store.js';
-import type { Snapshot } from '../../../namespace/api/snapshots.js';
+import { S_IFDIR, S_IFLNK, S_IFREG } from '../../../engine/namespace/api/modes.js';
+import type { EntryDetails, Path, PathStore } from '../../../engine/namespace/api/path-store.js';
+import type { Snapshot } from '../../../engine/namespace/api/snapshots.js';
 import type { Content } from '../api/route.js';
 import { shownPath, textOf } from './parameters.js';
 

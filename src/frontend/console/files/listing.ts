@@ -1,11 +1,11 @@
 /** Lists one page of a directory: as it is, as a snapshot shows it, or with the deleted files of a versioned bucket. */
 import { refuse } from '../../../base/errors.js';
-import { S_IFDIR, S_IFLNK, S_IFREG } from '../../../namespace/api/modes.js';
-import type { ObjectStore } from '../../../namespace/api/object-store.js';
-import type { Path, PathEntry, PathStore } from '../../../namespace/api/path-store.js';
-import type { Snapshot } from '../../../namespace/api/snapshots.js';
-import { keyAt } from '../../../objects/key-places.js';
-import { toBytes, toText } from '../../../objects/keys.js';
+import { S_IFDIR, S_IFLNK, S_IFREG } from '../../../engine/namespace/api/modes.js';
+import type { ObjectStore } from '../../../engine/namespace/api/object-store.js';
+import type { Path, PathEntry, PathStore } from '../../../engine/namespace/api/path-store.js';
+import type { Snapshot } from '../../../engine/namespace/api/snapshots.js';
+import { keyAt } from '../../../engine/objects/key-places.js';
+import { toBytes, toText } from '../../../engine/objects/keys.js';
 import type { BucketPlace, EntryReport, ListingReport } from './messages.js';
 import { escapedOf, textOf } from './parameters.js';
 

@@ -2,7 +2,7 @@
 import { Buffer } from 'node:buffer';
 import { refuse } from '../../../base/errors.js';
 import { decodeName, printable, unescapeName } from '../../../base/printable.js';
-import type { Path } from '../../../namespace/api/path-store.js';
+import type { Path } from '../../../engine/namespace/api/path-store.js';
 import type { Call } from '../api/route.js';
 
 export function required({ query }: Call, name: string): string {

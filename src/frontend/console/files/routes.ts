@@ -2,10 +2,10 @@
 import type { Clock, Random } from '../../../base/async/clock.js';
 import { refuse } from '../../../base/errors.js';
 import { NAME_BYTES_MAX, KEY_BYTES_MAX } from '../../../base/limits.js';
-import { needsCustomerKey, type ObjectStore } from '../../../namespace/api/object-store.js';
-import type { PathStore } from '../../../namespace/api/path-store.js';
-import type { Snapshot, SnapshotStore } from '../../../namespace/api/snapshots.js';
-import { parseVersionId } from '../../../namespace/api/version-ids.js';
+import { needsCustomerKey, type ObjectStore } from '../../../engine/namespace/api/object-store.js';
+import type { PathStore } from '../../../engine/namespace/api/path-store.js';
+import type { Snapshot, SnapshotStore } from '../../../engine/namespace/api/snapshots.js';
+import { parseVersionId } from '../../../engine/namespace/api/version-ids.js';
 import { objectTags } from '../../s3/protocol/tags.js';
 import type { Answer, Call, Route } from '../api/route.js';
 import { Archives } from './archives.js';

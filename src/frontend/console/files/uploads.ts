@@ -6,8 +6,8 @@ import { Buffer } from 'node:buffer';
 import type { Cancel, Clock, Random } from '../../../base/async/clock.js';
 import { Mutex } from '../../../base/async/mutex.js';
 import { allSettled, OperatingError, refuse } from '../../../base/errors.js';
-import type { Draft } from '../../../namespace/api/object-store.js';
-import type { Path, PathStore } from '../../../namespace/api/path-store.js';
+import type { Draft } from '../../../engine/namespace/api/object-store.js';
+import type { Path, PathStore } from '../../../engine/namespace/api/path-store.js';
 
 /** A browser sends a few files at a time. Each upload may hold a buffer of one blob, and S3 needs its share of those. */
 export const UPLOADS_MAX = 32;

@@ -8,8 +8,8 @@
  * locks the file's pages. Only a process with the file open can keep a page locked or dirty, and `Namespace.contentAtHand` returns nothing
  * if another handle is open. It also returns nothing while the kernel has a stale size for the file, which the notification could change.
  */
-import { opensForWrite, truncatesOnOpen } from '../../../namespace/api/modes.js';
-import type { Handle, Ino, Namespace } from '../../../namespace/api/namespace.js';
+import { opensForWrite, truncatesOnOpen } from '../../../engine/namespace/api/modes.js';
+import type { Handle, Ino, Namespace } from '../../../engine/namespace/api/namespace.js';
 import { FUSE_OUTBOX_BYTES } from '../../limits.js';
 import type { RequestMeters } from '../session/meters.js';
 import type { Outbox } from '../session/outbox.js';

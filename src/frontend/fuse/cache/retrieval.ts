@@ -8,7 +8,7 @@
 import { Buffer } from 'node:buffer';
 import { limitWait, type Clock } from '../../../base/async/clock.js';
 import { FUSE_IO_BYTES_MAX, MiB } from '../../../base/limits.js';
-import type { Ino } from '../../../namespace/api/namespace.js';
+import type { Ino } from '../../../engine/namespace/api/namespace.js';
 import { decodeRead } from '../wire/decode.js';
 import { encodeRetrieve } from '../wire/encode.js';
 import { IN_HEADER_BYTES, Opcode, PAGE_BYTES, RETRIEVE_IN_BYTES } from '../wire/protocol.js';

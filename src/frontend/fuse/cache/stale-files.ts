@@ -11,8 +11,8 @@ import type { Awaitable } from '../../../base/async/awaitable.js';
 import type { Clock } from '../../../base/async/clock.js';
 import { within } from '../../../base/async/waiting.js';
 import { OperatingError, orElse } from '../../../base/errors.js';
-import { opensForWrite, opensWriteOnly } from '../../../namespace/api/modes.js';
-import type { Handle, Ino, Namespace } from '../../../namespace/api/namespace.js';
+import { opensForWrite, opensWriteOnly } from '../../../engine/namespace/api/modes.js';
+import type { Handle, Ino, Namespace } from '../../../engine/namespace/api/namespace.js';
 import { type WriteCall, writeCallOf } from '../session/readers.js';
 import { encodeStoreByte } from '../wire/encode.js';
 

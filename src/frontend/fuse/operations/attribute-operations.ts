@@ -8,9 +8,9 @@
 import { Buffer } from 'node:buffer';
 import { when, type Awaitable } from '../../../base/async/awaitable.js';
 import { errnoNumber, OperatingError, isErrno } from '../../../base/errors.js';
-import { ACCESS_ACL } from '../../../namespace/api/acl.js';
-import { privilegesLost, S_ISGID, XATTR_CREATE } from '../../../namespace/api/modes.js';
-import type { Attributes, Caller, Ino, Namespace, Handle } from '../../../namespace/api/namespace.js';
+import { ACCESS_ACL } from '../../../engine/namespace/api/acl.js';
+import { privilegesLost, S_ISGID, XATTR_CREATE } from '../../../engine/namespace/api/modes.js';
+import type { Attributes, Caller, Ino, Namespace, Handle } from '../../../engine/namespace/api/namespace.js';
 import { isReading } from '../session/readers.js';
 import { unorderedValidity, type Context, type Operation } from './context.js';
 import {

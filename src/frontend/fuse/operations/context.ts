@@ -1,6 +1,6 @@
 /** The state and services that all operations share. */
 import type { Awaitable } from '../../../base/async/awaitable.js';
-import type { Ino, Namespace } from '../../../namespace/api/namespace.js';
+import type { Ino, Namespace } from '../../../engine/namespace/api/namespace.js';
 import type { Describe } from '../../api/mount.js';
 import type { OutdatedCaches } from '../cache/outdated-caches.js';
 import type { Validity } from '../wire/encode.js';

@@ -5,7 +5,7 @@
  */
 import { Buffer } from 'node:buffer';
 import { withFinally, when, type Awaitable } from '../../../base/async/awaitable.js';
-import type { DirectoryEntry } from '../../../namespace/api/namespace.js';
+import type { DirectoryEntry } from '../../../engine/namespace/api/namespace.js';
 import { FUSE_READDIR_BYTES_MAX } from '../../limits.js';
 import type { Context, Operation } from './context.js';
 import { decodeFsync, decodeRead } from '../wire/decode.js';

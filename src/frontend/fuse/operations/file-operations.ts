@@ -6,8 +6,8 @@ import { withFinally, when, type Awaitable } from '../../../base/async/awaitable
 import { lengthOf } from '../../../base/data/bytes.js';
 import { isErrno, OperatingError } from '../../../base/errors.js';
 import { FUSE_IO_BYTES_MAX, READ_ALONE_BYTES_MAX } from '../../../base/limits.js';
-import { createsExclusively, opensWriteOnly, opensForWrite } from '../../../namespace/api/modes.js';
-import type { Attributes, Handle, Ino } from '../../../namespace/api/namespace.js';
+import { createsExclusively, opensWriteOnly, opensForWrite } from '../../../engine/namespace/api/modes.js';
+import type { Attributes, Handle, Ino } from '../../../engine/namespace/api/namespace.js';
 import { clearPrivileges } from './attribute-operations.js';
 import type { Context, Operation } from './context.js';
 import { writeBehindRead, wrongSizeError } from '../cache/stale-files.js';

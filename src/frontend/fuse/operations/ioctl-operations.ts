@@ -7,7 +7,7 @@
  */
 import { Buffer } from 'node:buffer';
 import { OperatingError } from '../../../base/errors.js';
-import { INODE_APPEND_ONLY, INODE_IMMUTABLE } from '../../../index/schema/inode-row.js';
+import { INODE_APPEND_ONLY, INODE_IMMUTABLE } from '../../../metadata/index/schema/inode-row.js';
 import type { Context, Operation } from './context.js';
 import { decodeIoctl } from '../wire/decode.js';
 import { encodeIoctl } from '../wire/encode.js';

@@ -2,7 +2,7 @@
 import { when, type Awaitable } from '../../../base/async/awaitable.js';
 import { isErrno, OperatingError, orElse } from '../../../base/errors.js';
 import { NAME_BYTES_MAX, SYMLINK_BYTES_MAX } from '../../../base/limits.js';
-import type { Attributes, Ino, RenameFlags } from '../../../namespace/api/namespace.js';
+import type { Attributes, Ino, RenameFlags } from '../../../engine/namespace/api/namespace.js';
 import { SNAPSHOTS_INO } from '../session/snapshot-directory.js';
 import { unorderedValidity, type Context, type Operation } from './context.js';
 import {

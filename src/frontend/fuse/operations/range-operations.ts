@@ -1,7 +1,7 @@
 /** Operations on ranges of open files: LSEEK, FALLOCATE, COPY_FILE_RANGE. */
 import type { Awaitable } from '../../../base/async/awaitable.js';
 import { OperatingError } from '../../../base/errors.js';
-import type { Handle, Ino } from '../../../namespace/api/namespace.js';
+import type { Handle, Ino } from '../../../engine/namespace/api/namespace.js';
 import { clearPrivileges } from './attribute-operations.js';
 import type { Context, Operation } from './context.js';
 import { decodeCopyRange, decodeFallocate, decodeLseek } from '../wire/decode.js';

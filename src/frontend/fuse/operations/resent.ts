@@ -10,8 +10,8 @@
  * If several daemons in a row die right after a takeover, the next one refuses all resent requests (`refusals`).
  */
 import { OperatingError } from '../../../base/errors.js';
-import { isDirectory } from '../../../namespace/api/modes.js';
-import type { Attributes, Handle, Ino } from '../../../namespace/api/namespace.js';
+import { isDirectory } from '../../../engine/namespace/api/modes.js';
+import type { Attributes, Handle, Ino } from '../../../engine/namespace/api/namespace.js';
 import type { Context, Operation } from './context.js';
 import {
   decodeCreate,

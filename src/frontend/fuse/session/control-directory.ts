@@ -9,8 +9,8 @@
 import { Buffer } from 'node:buffer';
 import type { Time } from '../../../base/async/clock.js';
 import { refuse } from '../../../base/errors.js';
-import { ROOT_INO } from '../../../index/schema/inode-row.js';
-import type { Attributes, DirectoryEntry, Handle, Ino } from '../../../namespace/api/namespace.js';
+import { ROOT_INO } from '../../../metadata/index/schema/inode-row.js';
+import type { Attributes, DirectoryEntry, Handle, Ino } from '../../../engine/namespace/api/namespace.js';
 import { CONTROL_HANDLES_MAX } from '../../limits.js';
 import { CONTROL_INO, isSnapshotInode, SNAPSHOTS_INO, SNAPSHOTS_NAME } from './snapshot-directory.js';
 

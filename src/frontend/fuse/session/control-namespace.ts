@@ -6,7 +6,7 @@
 import { Buffer } from 'node:buffer';
 import type { Awaitable } from '../../../base/async/awaitable.js';
 import { OperatingError } from '../../../base/errors.js';
-import { ROOT_INO } from '../../../index/schema/inode-row.js';
+import { ROOT_INO } from '../../../metadata/index/schema/inode-row.js';
 import type {
   AllocateMode,
   AttributeChange,
@@ -20,8 +20,8 @@ import type {
   OpenPlace,
   RenameFlags,
   StaleFile,
-} from '../../../namespace/api/namespace.js';
-import { CONTROL_NAME } from '../../../namespace/api/namespace.js';
+} from '../../../engine/namespace/api/namespace.js';
+import { CONTROL_NAME } from '../../../engine/namespace/api/namespace.js';
 import { isControlInode, refuseChange, type ControlDirectory } from './control-directory.js';
 import { isSnapshotInode, SNAPSHOTS_INO, SNAPSHOTS_NAME, type SnapshotDirectory, CONTROL_INO } from './snapshot-directory.js';
 

@@ -6,7 +6,7 @@
 import { assert } from '../../../base/assert.js';
 import { lengthOf } from '../../../base/data/bytes.js';
 import type { FuseChannel } from '../../../base/native/native-fuse.js';
-import type { Ino } from '../../../namespace/api/namespace.js';
+import type { Ino } from '../../../engine/namespace/api/namespace.js';
 import { encodeHeader, encodeStore } from '../wire/encode.js';
 import { OUT_HEADER_BYTES, STORE_OUT_BYTES } from '../wire/protocol.js';
 import type { Request } from '../wire/request.js';

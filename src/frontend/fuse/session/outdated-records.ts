@@ -5,7 +5,7 @@
 import { Buffer } from 'node:buffer';
 import { MESSAGE_OVERHEAD_BYTES, type MessageCipher } from '../../../base/crypto/message-cipher.js';
 import { KiB } from '../../../base/limits.js';
-import type { Outdated } from '../../../namespace/api/object-change-feed.js';
+import type { Outdated } from '../../../engine/namespace/api/object-change-feed.js';
 
 /** An area holds the records of about 2,000 typical changes, or of several changes with the deepest keys. */
 const AREA_BYTES = 128 * KiB;

@@ -8,8 +8,8 @@
 import type { Awaitable } from '../../../base/async/awaitable.js';
 import type { Cancel, Clock } from '../../../base/async/clock.js';
 import { Mutex } from '../../../base/async/mutex.js';
-import { isDirectory } from '../../../namespace/api/modes.js';
-import type { Attributes, Ino, Namespace } from '../../../namespace/api/namespace.js';
+import { isDirectory } from '../../../engine/namespace/api/modes.js';
+import type { Attributes, Ino, Namespace } from '../../../engine/namespace/api/namespace.js';
 import { crashOnBug, isErrno } from '../../../base/errors.js';
 import type { Log } from '../../../base/log.js';
 

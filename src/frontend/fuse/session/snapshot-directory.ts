@@ -11,10 +11,10 @@ import { Buffer } from 'node:buffer';
 import { LRUCache } from 'lru-cache';
 import type { Time } from '../../../base/async/clock.js';
 import { refuse } from '../../../base/errors.js';
-import { ROOT_INO } from '../../../index/schema/inode-row.js';
-import { fileType, opensForWrite, S_IFDIR, S_IFMT, S_ISGID, S_ISUID, S_IXGRP, truncatesOnOpen } from '../../../namespace/api/modes.js';
-import type { Attributes, Caller, DirectoryEntry, Handle, Ino } from '../../../namespace/api/namespace.js';
-import type { Snapshot, SnapshotStore, SnapshotTree } from '../../../namespace/api/snapshots.js';
+import { ROOT_INO } from '../../../metadata/index/schema/inode-row.js';
+import { fileType, opensForWrite, S_IFDIR, S_IFMT, S_ISGID, S_ISUID, S_IXGRP, truncatesOnOpen } from '../../../engine/namespace/api/modes.js';
+import type { Attributes, Caller, DirectoryEntry, Handle, Ino } from '../../../engine/namespace/api/namespace.js';
+import type { Snapshot, SnapshotStore, SnapshotTree } from '../../../engine/namespace/api/snapshots.js';
 import { SNAPSHOT_TREES_MAX } from '../../limits.js';
 
 /** The inode number of `/.ostraka`, which no pool reaches. Its files have the following numbers. */

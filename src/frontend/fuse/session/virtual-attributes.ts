@@ -5,7 +5,7 @@
  */
 import { Buffer } from 'node:buffer';
 import { OperatingError } from '../../../base/errors.js';
-import type { Ino } from '../../../namespace/api/namespace.js';
+import type { Ino } from '../../../engine/namespace/api/namespace.js';
 import type { Describe } from '../../api/mount.js';
 
 const PREFIX = 'user.ostraka.';

@@ -6,7 +6,7 @@
 import { Buffer } from 'node:buffer';
 import { DecodeError } from '../../../base/data/bytes.js';
 import type { Time } from '../../../base/async/clock.js';
-import type { AttributeChange, Ino } from '../../../namespace/api/namespace.js';
+import type { AttributeChange, Ino } from '../../../engine/namespace/api/namespace.js';
 import { decodeSecurityContexts } from './extensions.js';
 import { SETXATTR_ACL_KILL_SGID, SetattrBit, WRITE_IN_BYTES } from './protocol.js';
 import type { Request } from './request.js';

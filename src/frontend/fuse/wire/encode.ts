@@ -5,7 +5,7 @@
 import { Buffer } from 'node:buffer';
 import { putU32, putU64 } from '../../../base/data/bytes.js';
 import type { Time } from '../../../base/async/clock.js';
-import type { Attributes, DirectoryEntry, FileSystemStatus, Handle, Ino } from '../../../namespace/api/namespace.js';
+import type { Attributes, DirectoryEntry, FileSystemStatus, Handle, Ino } from '../../../engine/namespace/api/namespace.js';
 import { NAME_BYTES_MAX } from '../../../base/limits.js';
 import {
   ATTR_OUT_BYTES,

@@ -5,7 +5,7 @@
  */
 import { Buffer } from 'node:buffer';
 import { DecodeError } from '../../../base/data/bytes.js';
-import type { SecurityContext } from '../../../namespace/api/namespace.js';
+import type { SecurityContext } from '../../../engine/namespace/api/namespace.js';
 import { SECURITY_CONTEXTS_MAX } from './protocol.js';
 import type { Request } from './request.js';
 

@@ -4,7 +4,7 @@
  */
 import { DecodeError, getU32, getU64 } from '../../../base/data/bytes.js';
 import { nativeIo } from '../../../base/native/native-io.js';
-import type { Caller, Ino, SecurityContext } from '../../../namespace/api/namespace.js';
+import type { Caller, Ino, SecurityContext } from '../../../engine/namespace/api/namespace.js';
 import { IN_HEADER_BYTES, UNIQUE_RESENT } from './protocol.js';
 
 const TWO_32 = 2 ** 32;

@@ -1,7 +1,7 @@
 /** The ACL of a bucket or an object: its stored form, and the actions that its grants allow. */
 import * as v from 'valibot';
-import { aclIdOf } from '../../../namespace/api/access-settings.js';
-import { ACL_ENTRY, type Bucket, type Metadata } from '../../../namespace/api/object-store.js';
+import { aclIdOf } from '../../../engine/namespace/api/access-settings.js';
+import { ACL_ENTRY, type Bucket, type Metadata } from '../../../engine/namespace/api/object-store.js';
 import type { Action } from '../policy/actions.js';
 
 export const PERMISSIONS = ['FULL_CONTROL', 'READ', 'WRITE', 'READ_ACP', 'WRITE_ACP'] as const;

@@ -6,7 +6,7 @@
  * 2. If the access key has a policy, that must allow it. If the session has policies, one of them must allow it.
  * 3. An identity policy, the bucket policy, an ACL or a role's trust must allow it.
  */
-import type { Bucket } from '../../../namespace/api/object-store.js';
+import type { Bucket } from '../../../engine/namespace/api/object-store.js';
 import { trusts } from '../api/role-trust.js';
 import type { S3ServerOptions } from '../api/server.js';
 import type { ServedAccounts } from '../api/store.js';

@@ -2,9 +2,9 @@
 import { LRUCache } from 'lru-cache';
 import * as v from 'valibot';
 import { asOperatingError } from '../../../base/errors.js';
-import { MIGRATION_SETTING } from '../../../namespace/api/migration-marks.js';
-import type { Bucket } from '../../../namespace/api/object-store.js';
-import { ACCESS_SETTINGS } from '../../../namespace/api/access-settings.js';
+import { MIGRATION_SETTING } from '../../../engine/namespace/api/migration-marks.js';
+import type { Bucket } from '../../../engine/namespace/api/object-store.js';
+import { ACCESS_SETTINGS } from '../../../engine/namespace/api/access-settings.js';
 import type { Compat } from '../api/exchange.js';
 import { parsePolicy, type Policy } from '../policy/document.js';
 import { isPublic } from '../policy/public.js';

@@ -1,7 +1,7 @@
 /** Finds and parses the policies that apply to the signer of a request. */
 import { LRUCache } from 'lru-cache';
 import { asOperatingError } from '../../../base/errors.js';
-import type { Role, StoredPolicy, User } from '../../../namespace/api/accounts.js';
+import type { Role, StoredPolicy, User } from '../../../engine/namespace/api/accounts.js';
 import type { ServedAccounts } from '../api/store.js';
 import type { Identity } from '../api/caller.js';
 import { BUILT_IN_POLICIES } from '../policy/built-in.js';

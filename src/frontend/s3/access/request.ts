@@ -1,6 +1,6 @@
 /** What `Authoriser.authorise` is asked, and what it answers. */
-import type { Role } from '../../../namespace/api/accounts.js';
-import type { Bucket, Metadata, VersionId } from '../../../namespace/api/object-store.js';
+import type { Role } from '../../../engine/namespace/api/accounts.js';
+import type { Bucket, Metadata, VersionId } from '../../../engine/namespace/api/object-store.js';
 import type { S3Request } from '../api/exchange.js';
 import type { Action } from '../policy/actions.js';
 import type { Statement } from '../policy/document.js';

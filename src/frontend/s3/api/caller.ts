@@ -1,5 +1,5 @@
 /** Describes the sender of a request, and what the server has learnt about the request while it ran. */
-import type { User } from '../../../namespace/api/accounts.js';
+import type { User } from '../../../engine/namespace/api/accounts.js';
 
 /** Temporary credentials. */
 export interface Session {

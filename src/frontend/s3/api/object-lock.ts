@@ -1,5 +1,5 @@
 /** What the S3 API and `ostraka bucket` both need to know about a bucket's Object Lock. */
-import type { Bucket } from '../../../namespace/api/object-store.js';
+import type { Bucket } from '../../../engine/namespace/api/object-store.js';
 
 /** The bucket setting that names the users who may weaken its locks. No S3 request changes it. */
 export const BYPASS_SETTING = 'bypass';

@@ -1,6 +1,6 @@
 /** What the S3 server needs if its pool is a partition of a cluster. `node/partition/` supplies it. */
 import { OperatingError, type ErrnoName, type ErrorDetail } from '../../../base/errors.js';
-import type { Bucket, Versions } from '../../../namespace/api/object-store.js';
+import type { Bucket, Versions } from '../../../engine/namespace/api/object-store.js';
 import type { ServedStore } from './store.js';
 
 /** The bucket or the key belongs to another partition. Nothing was changed. */

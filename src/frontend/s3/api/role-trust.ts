@@ -1,5 +1,5 @@
 /** The trust of a role, which is checked when a session begins and again with each of its requests. */
-import type { Role, User } from '../../../namespace/api/accounts.js';
+import type { Role, User } from '../../../engine/namespace/api/accounts.js';
 
 export function trusts({ trustedUsers, trustedGroups }: Role, { name, groups }: User): boolean {
   return trustedUsers.includes(name) || groups.some((group) => trustedGroups.includes(group));

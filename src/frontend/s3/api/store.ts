@@ -3,9 +3,9 @@
  * process. A condition is therefore also data, and what the store does not keep in memory may need a promise.
  */
 import type { Awaitable } from '../../../base/async/awaitable.js';
-import type { AccountView, Accounts } from '../../../namespace/api/accounts.js';
-import type * as store from '../../../namespace/api/object-store.js';
-import type { BucketRules, Outbox, TargetRow } from '../../../namespace/api/outbox.js';
+import type { AccountView, Accounts } from '../../../engine/namespace/api/accounts.js';
+import type * as store from '../../../engine/namespace/api/object-store.js';
+import type { BucketRules, Outbox, TargetRow } from '../../../engine/namespace/api/outbox.js';
 
 /** What must hold for the object that a request replaces or deletes. An ETag of `*` matches any object. */
 export interface Terms {

@@ -1,6 +1,6 @@
 /** Finds the secret and the identity of a permanent or temporary access key. Every request does so, and sees any revocation at once. */
 import { LRUCache } from 'lru-cache';
-import type { AccessKey, AccountView, User } from '../../../namespace/api/accounts.js';
+import type { AccessKey, AccountView, User } from '../../../engine/namespace/api/accounts.js';
 import type { Identity, Session } from '../api/caller.js';
 import { trusts } from '../api/role-trust.js';
 import { BUILT_IN_POLICIES } from '../policy/built-in.js';

@@ -1,6 +1,6 @@
 /** Presigns the URL of a GetObject, or signs the headers of a request, with Signature Version 4. */
 import { isoTime } from '../../../base/values/moment.js';
-import type { AccessKey } from '../../../namespace/api/accounts.js';
+import type { AccessKey } from '../../../engine/namespace/api/accounts.js';
 import { percentEncode, percentEncodePath, type RequestUri } from '../protocol/request-uri.js';
 import { TOKEN_NAME } from './credentials.js';
 import { sign, signingKey, stringToSign, V4_ALGORITHM } from './signature-v4.js';

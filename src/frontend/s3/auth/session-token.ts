@@ -12,7 +12,7 @@ import { Buffer } from 'node:buffer';
 import { createHmac, timingSafeEqual } from 'node:crypto';
 import { deflateRawSync, inflateRawSync } from 'node:zlib';
 import { assert } from '../../../base/assert.js';
-import type { AccessKey, AccountView } from '../../../namespace/api/accounts.js';
+import type { AccessKey, AccountView } from '../../../engine/namespace/api/accounts.js';
 
 /** The longest token. It fits a URL or a header of the 8 KiB that common proxies allow, and holds any policy of 2,048 ASCII characters. */
 export const TOKEN_CHARS_MAX = 4096;

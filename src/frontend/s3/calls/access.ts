@@ -1,6 +1,6 @@
 /** Connects the operations to the authoriser: reads what a decision depends on, and turns a denial into an error. */
 import type { Awaitable } from '../../../base/async/awaitable.js';
-import type { Bucket, Owner, VersionId } from '../../../namespace/api/object-store.js';
+import type { Bucket, Owner, VersionId } from '../../../engine/namespace/api/object-store.js';
 import { ownerMayWeakenLocks } from '../access/question.js';
 import { explain, type Content, type Decision, type Stored, type Wanted } from '../access/request.js';
 import type { Action } from '../policy/actions.js';

@@ -1,6 +1,6 @@
 /** What every operation receives, and the readers of its arguments. */
 import type { Clock, Random } from '../../../base/async/clock.js';
-import type { Bucket, MetadataCheck } from '../../../namespace/api/object-store.js';
+import type { Bucket, MetadataCheck } from '../../../engine/namespace/api/object-store.js';
 import type { Authoriser } from '../access/authoriser.js';
 import type { Stored } from '../access/request.js';
 import type { Hashing, S3Request } from '../api/exchange.js';

@@ -1,5 +1,5 @@
 /** Evaluates the terms of a conditional write or deletion. The owner of the pool does so inside the transaction. */
-import type { ObjectSummary } from '../../../namespace/api/object-store.js';
+import type { ObjectSummary } from '../../../engine/namespace/api/object-store.js';
 import type { Condition, Terms, Conditional, WithTerms } from '../api/store.js';
 import { S3Error } from '../protocol/errors.js';
 import { shownSeconds } from './formats.js';

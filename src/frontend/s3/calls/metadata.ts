@@ -1,7 +1,7 @@
 /** Converts between the headers of an object and its stored metadata. */
 import { posix } from 'node:path';
 import { lookup } from 'mime-types';
-import type { Metadata, ObjectInfo } from '../../../namespace/api/object-store.js';
+import type { Metadata, ObjectInfo } from '../../../engine/namespace/api/object-store.js';
 import { CONTENT_HEADERS_BYTES_MAX, USER_METADATA_BYTES_MAX } from './limits.js';
 import { S3Error } from '../protocol/errors.js';
 import { objectTags, TAGS, tagsOfHeader } from '../protocol/tags.js';

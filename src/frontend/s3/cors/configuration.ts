@@ -1,6 +1,6 @@
 /** PutBucketCors, GetBucketCors and DeleteBucketCors. */
 import type { Clock } from '../../../base/async/clock.js';
-import type { Bucket } from '../../../namespace/api/object-store.js';
+import type { Bucket } from '../../../engine/namespace/api/object-store.js';
 import type { ServedStore } from '../api/store.js';
 import type { S3Request, S3Response } from '../api/exchange.js';
 import { S3Error } from '../protocol/errors.js';

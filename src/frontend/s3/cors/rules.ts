@@ -1,7 +1,7 @@
 /** Applies a bucket's CORS rules to preflight requests and to the responses to all others. */
 import * as v from 'valibot';
 import { type Infer, texts } from '../../../base/data/schemas.js';
-import type { Bucket } from '../../../namespace/api/object-store.js';
+import type { Bucket } from '../../../engine/namespace/api/object-store.js';
 import type { Compat, S3Response } from '../api/exchange.js';
 import { S3Error } from '../protocol/errors.js';
 import { PREFLIGHT_HEADERS_MAX } from '../protocol/limits.js';

@@ -2,8 +2,8 @@
 import { Buffer } from 'node:buffer';
 import type { Clock } from '../../../base/async/clock.js';
 import { isErrno, refuse } from '../../../base/errors.js';
-import type { Draft, ObjectReader } from '../../../namespace/api/object-store.js';
-import type { PinnedRange } from '../../../storage/api/direct.js';
+import type { Draft, ObjectReader } from '../../../engine/namespace/api/object-store.js';
+import type { PinnedRange } from '../../../data/storage/api/direct.js';
 import type { DirectOffer } from '../api/direct.js';
 import type { Digests, S3Request, S3Response } from '../api/exchange.js';
 import { sealedSize } from '../encryption/content.js';

@@ -6,7 +6,7 @@ import { Buffer } from 'node:buffer';
 import { SEAL_BYTES } from '../../../base/crypto/sealed.js';
 import { OperatingError } from '../../../base/errors.js';
 import { KiB } from '../../../base/limits.js';
-import type { Draft, ObjectInfo, ObjectPart, ObjectReader } from '../../../namespace/api/object-store.js';
+import type { Draft, ObjectInfo, ObjectPart, ObjectReader } from '../../../engine/namespace/api/object-store.js';
 import type { CustomerKey } from './customer-key.js';
 
 /** A ranged read decrypts less than two of these in vain. */

@@ -1,6 +1,6 @@
 /** Connects the rules of the S3 API with targets. Clients check the form of an ARN, each in its own way, so several forms are accepted. */
 import { asOperatingError } from '../../../base/errors.js';
-import { arnOf, type BucketRules } from '../../../namespace/api/outbox.js';
+import { arnOf, type BucketRules } from '../../../engine/namespace/api/outbox.js';
 import type { NamedTarget } from '../api/store.js';
 import { type BucketCall, invalidArgument } from '../calls/call.js';
 import { S3Error } from '../protocol/errors.js';

@@ -1,5 +1,5 @@
 /** Tells the store who makes a change, for its event. */
-import { type Cause, REPLICATION_SETTING } from '../../../namespace/api/outbox.js';
+import { type Cause, REPLICATION_SETTING } from '../../../engine/namespace/api/outbox.js';
 import { demand } from '../calls/access.js';
 import type { BucketCall } from '../calls/call.js';
 import type { Action } from '../policy/actions.js';

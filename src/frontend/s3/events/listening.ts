@@ -4,8 +4,8 @@
  */
 import { Buffer } from 'node:buffer';
 import { crashOnBug } from '../../../base/errors.js';
-import type { Bucket } from '../../../namespace/api/object-store.js';
-import { type EventRow, isEventPattern, selects } from '../../../namespace/api/outbox.js';
+import type { Bucket } from '../../../engine/namespace/api/object-store.js';
+import { type EventRow, isEventPattern, selects } from '../../../engine/namespace/api/outbox.js';
 import type { Identity } from '../api/caller.js';
 import type { S3Response } from '../api/exchange.js';
 import { Keyring } from '../auth/keyring.js';

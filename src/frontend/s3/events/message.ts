@@ -1,7 +1,7 @@
 /** Writes an event in the JSON of Amazon S3, for targets and for listeners. */
 import { Buffer } from 'node:buffer';
-import type { EventRow } from '../../../namespace/api/outbox.js';
-import { versionIdText } from '../../../namespace/api/version-ids.js';
+import type { EventRow } from '../../../engine/namespace/api/outbox.js';
+import { versionIdText } from '../../../engine/namespace/api/version-ids.js';
 import { metadataHeaders } from '../calls/metadata.js';
 import { percentEncodePath } from '../protocol/request-uri.js';
 

@@ -1,5 +1,5 @@
 /** Reads and sets the notification configuration of a bucket in XML. */
-import { arnOf, type NotificationRule, rulesOf } from '../../../namespace/api/outbox.js';
+import { arnOf, type NotificationRule, rulesOf } from '../../../engine/namespace/api/outbox.js';
 import type { S3Response } from '../api/exchange.js';
 import { invalidArgument, notImplemented, requiredDocument, type BucketCall } from '../calls/call.js';
 import { element, group, xmlDocument, type XmlElement } from '../protocol/xml.js';

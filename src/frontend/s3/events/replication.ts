@@ -1,5 +1,5 @@
 /** Reads and sets the replication configuration of a bucket in XML. */
-import { arnOf, type ReplicationRule, rulesOf } from '../../../namespace/api/outbox.js';
+import { arnOf, type ReplicationRule, rulesOf } from '../../../engine/namespace/api/outbox.js';
 import type { S3Response } from '../api/exchange.js';
 import type { NamedTarget } from '../api/store.js';
 import { notImplemented, parseInteger, requiredDocument, type BucketCall } from '../calls/call.js';

@@ -1,6 +1,6 @@
 /** Computes when lifecycle rules act on a version, a delete marker or an upload. Times are milliseconds since 1970. */
 import { DAY_MS } from '../../../base/limits.js';
-import type { ObjectSummary } from '../../../namespace/api/object-store.js';
+import type { ObjectSummary } from '../../../engine/namespace/api/object-store.js';
 import type { Tag } from '../protocol/tags.js';
 import {
   dateMs,

@@ -1,9 +1,9 @@
 /** Reads and sets the lifecycle configuration of a bucket in XML, and announces in headers what its rules will do. */
 import { asOperatingError } from '../../../base/errors.js';
-import { toMs } from '../../../namespace/api/locks.js';
-import type { Bucket, Metadata, ObjectSummary, Upload } from '../../../namespace/api/object-store.js';
+import { toMs } from '../../../engine/namespace/api/locks.js';
+import type { Bucket, Metadata, ObjectSummary, Upload } from '../../../engine/namespace/api/object-store.js';
 import type { S3Response } from '../api/exchange.js';
-import { LIFECYCLE_SETTING, changedLifecycle, isLifecycleHeld } from '../../../namespace/api/lifecycle.js';
+import { LIFECYCLE_SETTING, changedLifecycle, isLifecycleHeld } from '../../../engine/namespace/api/lifecycle.js';
 import { choiceOf, requiredDocument, type BucketCall } from '../calls/call.js';
 import { httpTime } from '../calls/formats.js';
 import { S3Error } from '../protocol/errors.js';

@@ -5,8 +5,8 @@
  */
 import { must } from '../../../base/assert.js';
 import { asOperatingError, OperatingError } from '../../../base/errors.js';
-import { LockError, toMs } from '../../../namespace/api/locks.js';
-import { ObjectError } from '../../../namespace/api/object-store.js';
+import { LockError, toMs } from '../../../engine/namespace/api/locks.js';
+import { ObjectError } from '../../../engine/namespace/api/object-store.js';
 import type {
   Bucket,
   DeleteMarker,
@@ -15,9 +15,9 @@ import type {
   Precondition,
   Upload,
   UploadUsage,
-} from '../../../namespace/api/object-store.js';
-import { isKeyAway } from '../../../namespace/transactions/split-buckets.js';
-import { LIFECYCLE_SETTING } from '../../../namespace/api/lifecycle.js';
+} from '../../../engine/namespace/api/object-store.js';
+import { isKeyAway } from '../../../engine/namespace/transactions/split-buckets.js';
+import { LIFECYCLE_SETTING } from '../../../engine/namespace/api/lifecycle.js';
 import { objectTags } from '../protocol/tags.js';
 import { filterOf, type Configuration } from './configuration.js';
 import { idleUpload, KeyRules, type Due } from './due.js';

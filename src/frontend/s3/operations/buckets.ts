@@ -1,8 +1,8 @@
 /** Creates, describes, lists and deletes buckets. */
 import { formatStoreSpace, SPACE_HEADER } from '../../../base/data/store-space.js';
 import { AUTHORISING_MS_AT_A_TIME } from '../access/limits.js';
-import { ObjectError, type Bucket } from '../../../namespace/api/object-store.js';
-import { ACCESS_SETTINGS } from '../../../namespace/api/access-settings.js';
+import { ObjectError, type Bucket } from '../../../engine/namespace/api/object-store.js';
+import { ACCESS_SETTINGS } from '../../../engine/namespace/api/access-settings.js';
 import type { S3Response } from '../api/exchange.js';
 import type { BucketSummary } from '../api/partition.js';
 import { accessDenied, decide, demand } from '../calls/access.js';

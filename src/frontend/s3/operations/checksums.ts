@@ -2,7 +2,7 @@
 import { Buffer } from 'node:buffer';
 import { createHash } from 'node:crypto';
 import type { Clock } from '../../../base/async/clock.js';
-import type { Checksum, ObjectPart } from '../../../namespace/api/object-store.js';
+import type { Checksum, ObjectPart } from '../../../engine/namespace/api/object-store.js';
 import { CHECKSUM_ALGORITHMS, type ChecksumAlgorithm, type Digests, type Hashing } from '../api/exchange.js';
 import { choiceOf, notImplemented } from '../calls/call.js';
 import { PARTS_AT_A_TIME } from '../calls/limits.js';

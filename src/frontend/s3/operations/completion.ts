@@ -7,7 +7,7 @@ import {
   type UploadName,
   type ObjectInfo,
   type ObjectSummary,
-} from '../../../namespace/api/object-store.js';
+} from '../../../engine/namespace/api/object-store.js';
 import { CHECKSUM_ALGORITHMS, type S3Response } from '../api/exchange.js';
 import { fileOwner } from '../calls/access.js';
 import { choiceOf, integerOf, parseInteger, type BucketCall } from '../calls/call.js';

@@ -1,5 +1,5 @@
 /** Evaluates the conditions of reads, writes and deletions (RFC 9110, section 13). */
-import type { ObjectSummary } from '../../../namespace/api/object-store.js';
+import type { ObjectSummary } from '../../../engine/namespace/api/object-store.js';
 import type { Condition, Terms } from '../api/store.js';
 import { demandOnObject, type ObjectName } from '../calls/access.js';
 import { integerOf, invalidArgument, type Call } from '../calls/call.js';

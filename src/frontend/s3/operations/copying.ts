@@ -2,7 +2,7 @@
  * CopyObject and UploadPartCopy. A copy shares the blobs of its source, and reads them only for a digest that the source lacks. If
  * either side has a customer key, or the source is in another partition of a cluster, the data is read and written.
  */
-import type { Draft, ObjectInfo, ObjectReader } from '../../../namespace/api/object-store.js';
+import type { Draft, ObjectInfo, ObjectReader } from '../../../engine/namespace/api/object-store.js';
 import type { ChecksumAlgorithm, Digests, S3Response } from '../api/exchange.js';
 import type { SourceStore } from '../api/partition.js';
 import { checkBucket, demand, demandOnObject, fileOwner, type ObjectName } from '../calls/access.js';

@@ -1,5 +1,5 @@
 /** DeleteObject and DeleteObjects. */
-import { versionIdText } from '../../../namespace/api/version-ids.js';
+import { versionIdText } from '../../../engine/namespace/api/version-ids.js';
 import { isPrivateAcl } from '../access/acl.js';
 import { AUTHORISING_MS_AT_A_TIME } from '../access/limits.js';
 import type { S3Response } from '../api/exchange.js';

@@ -3,7 +3,7 @@
  * permission for each of those deletions, and no lock is bypassed.
  */
 import { allEnded } from '../../../base/async/in-parallel.js';
-import type { VersionId } from '../../../namespace/api/object-store.js';
+import type { VersionId } from '../../../engine/namespace/api/object-store.js';
 import { accessDenied, demandOnObject } from '../calls/access.js';
 import type { BucketCall } from '../calls/call.js';
 import { DELETES_AT_A_TIME, FORCED_DELETION_MS, PAGE_ITEMS_MAX } from '../calls/limits.js';

@@ -3,7 +3,7 @@
  * those, so each object shows only what the sender could get from HeadObject and GetObjectTagging.
  */
 import { Buffer, isUtf8 } from 'node:buffer';
-import type { ObjectSummary } from '../../../namespace/api/object-store.js';
+import type { ObjectSummary } from '../../../engine/namespace/api/object-store.js';
 import { AUTHORISING_MS_AT_A_TIME } from '../access/limits.js';
 import { decide } from '../calls/access.js';
 import type { BucketCall } from '../calls/call.js';

@@ -1,7 +1,7 @@
 /** Lists the objects, the versions and the multipart uploads of a bucket. */
 import type { Time } from '../../../base/async/clock.js';
-import type { Listing, ListOptions, ObjectSummary, ListedVersion } from '../../../namespace/api/object-store.js';
-import { versionIdText } from '../../../namespace/api/version-ids.js';
+import type { Listing, ListOptions, ObjectSummary, ListedVersion } from '../../../engine/namespace/api/object-store.js';
+import { versionIdText } from '../../../engine/namespace/api/version-ids.js';
 import type { S3Response } from '../api/exchange.js';
 import { choiceOf, invalidArgument, pageSizeOf, type BucketCall } from '../calls/call.js';
 import { preciseXmlTime, urlEncoded, userXml, xmlTime } from '../calls/formats.js';

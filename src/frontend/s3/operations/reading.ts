@@ -1,7 +1,7 @@
 /** GetObject, HeadObject and GetObjectAttributes. */
 import { Buffer } from 'node:buffer';
-import { PRIVATE_FILES_SETTING } from '../../../namespace/api/access-settings.js';
-import { ObjectError, type Checksum, type ObjectInfo, type ObjectPart, type ObjectReader } from '../../../namespace/api/object-store.js';
+import { PRIVATE_FILES_SETTING } from '../../../engine/namespace/api/access-settings.js';
+import { ObjectError, type Checksum, type ObjectInfo, type ObjectPart, type ObjectReader } from '../../../engine/namespace/api/object-store.js';
 import type { S3Request, S3Response } from '../api/exchange.js';
 import type { Purpose } from '../api/store.js';
 import { type ObjectName, decide, demandOnObject } from '../calls/access.js';

@@ -2,7 +2,7 @@
  * Finds the route of a request, has it authorised, and runs its operation. A route names every parameter and condition that its operation
  * understands. A request with another sub-resource or condition is refused, and any other parameter is ignored.
  */
-import { MirrorError } from '../../../namespace/api/mirror-error.js';
+import { MirrorError } from '../../../engine/namespace/api/mirror-error.js';
 import type { S3Request, S3Response } from '../api/exchange.js';
 import { demand, demandOnObject, demandOnOpening, findBucket } from '../calls/access.js';
 import { notImplemented, type BucketCall, type Context } from '../calls/call.js';

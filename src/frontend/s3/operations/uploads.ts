@@ -1,5 +1,5 @@
 /** Starts multipart uploads, receives and lists their parts, and aborts them. */
-import { ObjectError, type Upload, type UploadName } from '../../../namespace/api/object-store.js';
+import { ObjectError, type Upload, type UploadName } from '../../../engine/namespace/api/object-store.js';
 import { decodeAcl } from '../access/acl.js';
 import type { Content } from '../access/request.js';
 import type { S3Request, S3Response } from '../api/exchange.js';

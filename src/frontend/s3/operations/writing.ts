@@ -1,5 +1,5 @@
 /** PutObject, and the steps that it shares with the other operations that store content. */
-import type { Bucket, Draft, Metadata, ObjectSummary, PutOptions } from '../../../namespace/api/object-store.js';
+import type { Bucket, Draft, Metadata, ObjectSummary, PutOptions } from '../../../engine/namespace/api/object-store.js';
 import type { ChecksumAlgorithm, Digests, S3Response } from '../api/exchange.js';
 import type { Condition } from '../api/store.js';
 import { fileOwner } from '../calls/access.js';

@@ -1,7 +1,7 @@
 /** Decides whether a request may start, by the requests in flight and the rate of its address, of its key and of the server. */
 import type { Clock } from '../../../base/async/clock.js';
 import type { Counts } from '../../../base/data/counts.js';
-import { DRAFTS_MAX } from '../../../namespace/limits.js';
+import { DRAFTS_MAX } from '../../../engine/namespace/limits.js';
 import type { S3Request } from '../api/exchange.js';
 import type { LimitName, Limits, Refusals } from '../api/load.js';
 import type { CountKind, LoadTables } from '../api/shared-load.js';

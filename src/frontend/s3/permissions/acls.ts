@@ -1,8 +1,8 @@
 /** Reads and sets the ACLs of buckets and objects. */
-import { ACL_ENTRY, type Bucket, type Metadata } from '../../../namespace/api/object-store.js';
+import { ACL_ENTRY, type Bucket, type Metadata } from '../../../engine/namespace/api/object-store.js';
 import { decodeAcl, encodeAcl, encodeBucketAcl, isPublicGrant, PRIVATE_ACL, type Acl } from '../access/acl.js';
 import type { Content } from '../access/request.js';
-import { ACCESS_SETTINGS } from '../../../namespace/api/access-settings.js';
+import { ACCESS_SETTINGS } from '../../../engine/namespace/api/access-settings.js';
 import type { S3Response } from '../api/exchange.js';
 import { accessDenied } from '../calls/access.js';
 import { optionalDocument, type BucketCall } from '../calls/call.js';

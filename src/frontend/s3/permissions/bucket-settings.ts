@@ -5,7 +5,7 @@ import { withoutByteOrderMark } from '../../../base/values/text.js';
 import { encodeBucketAcl, isPublicGrant, PRIVATE_ACL, type Acl } from '../access/acl.js';
 import { OWNERSHIPS, PUBLIC_BLOCKS, storedBlocks } from '../access/bucket-rules.js';
 import { POLICY_BODY_BYTES_MAX } from '../access/limits.js';
-import { ACCESS_SETTINGS } from '../../../namespace/api/access-settings.js';
+import { ACCESS_SETTINGS } from '../../../engine/namespace/api/access-settings.js';
 import type { S3Response } from '../api/exchange.js';
 import { accessDenied, demand } from '../calls/access.js';
 import { choiceOf, requiredDocument, type BucketCall } from '../calls/call.js';

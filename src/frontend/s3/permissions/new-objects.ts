@@ -1,5 +1,5 @@
 /** Authorises all that a request sets on a new object, and decides who owns the object. */
-import { ACL_ENTRY, type Metadata } from '../../../namespace/api/object-store.js';
+import { ACL_ENTRY, type Metadata } from '../../../engine/namespace/api/object-store.js';
 import { encodeAcl, PRIVATE_ACL, type Acl } from '../access/acl.js';
 import { demand } from '../calls/access.js';
 import type { BucketCall } from '../calls/call.js';

@@ -1,9 +1,9 @@
 /** The errors of the S3 API: one list of codes, and the translation of the store's errors into them. */
 import { OperatingError, asOperatingError, type ErrnoName } from '../../../base/errors.js';
-import { LockError } from '../../../namespace/api/locks.js';
-import { QuotaError } from '../../../namespace/api/quota-error.js';
-import { MirrorError } from '../../../namespace/api/mirror-error.js';
-import { ObjectError } from '../../../namespace/api/object-store.js';
+import { LockError } from '../../../engine/namespace/api/locks.js';
+import { QuotaError } from '../../../engine/namespace/api/quota-error.js';
+import { MirrorError } from '../../../engine/namespace/api/mirror-error.js';
+import { ObjectError } from '../../../engine/namespace/api/object-store.js';
 
 /** The HTTP status and the default message of each code. */
 const CODES = {

@@ -3,7 +3,7 @@
  * gets. MinIO keeps them in the prefix and the markers of a listing of objects.
  */
 import { refuse } from '../../../base/errors.js';
-import type { ObjectStore } from '../../../namespace/api/object-store.js';
+import type { ObjectStore } from '../../../engine/namespace/api/object-store.js';
 import type { Compat, S3Request } from '../api/exchange.js';
 import { S3Error } from './errors.js';
 import { decodeCopySource, percentEncodePath, type RequestUri } from './request-uri.js';

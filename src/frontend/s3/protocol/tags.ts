@@ -1,6 +1,6 @@
 /** Converts the tags of objects and buckets. Both are stored under the name `tags`, encoded like the query of a URL. */
 import { Buffer } from 'node:buffer';
-import type { Metadata } from '../../../namespace/api/object-store.js';
+import type { Metadata } from '../../../engine/namespace/api/object-store.js';
 import { S3Error } from './errors.js';
 import { OBJECT_TAGS_MAX, TAG_KEY_CHARS_MAX, TAG_VALUE_CHARS_MAX } from './limits.js';
 import type { XmlElement } from './xml.js';

@@ -6,8 +6,8 @@
  * and no kind of change needs a rule of its own. The cache holds no decision: each request is authenticated and authorised again.
  */
 import { Buffer } from 'node:buffer';
-import type { ObjectInfo, VersionId } from '../../../namespace/api/object-store.js';
-import type { ReplicationStatus } from '../../../namespace/api/outbox.js';
+import type { ObjectInfo, VersionId } from '../../../engine/namespace/api/object-store.js';
+import type { ReplicationStatus } from '../../../engine/namespace/api/outbox.js';
 import { ANSWER_OVERHEAD_BYTES, ANSWERS_BYTES_MAX, METADATA_ENTRY_OVERHEAD_BYTES } from './limits.js';
 import type { BucketName } from './protocol.js';
 

@@ -1,9 +1,9 @@
 /** Carries an operating error to another process, with the class that decides what an S3 client is told. */
 import { OperatingError, type ErrnoName } from '../../../base/errors.js';
-import { LockError } from '../../../namespace/api/locks.js';
-import { ObjectError } from '../../../namespace/api/object-store.js';
-import { QuotaError } from '../../../namespace/api/quota-error.js';
-import { MirrorError } from '../../../namespace/api/mirror-error.js';
+import { LockError } from '../../../engine/namespace/api/locks.js';
+import { ObjectError } from '../../../engine/namespace/api/object-store.js';
+import { QuotaError } from '../../../engine/namespace/api/quota-error.js';
+import { MirrorError } from '../../../engine/namespace/api/mirror-error.js';
 import { ClusterError, Misdirected, summaryOf } from '../api/partition.js';
 import { S3Error } from '../protocol/errors.js';
 

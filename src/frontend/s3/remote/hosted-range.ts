@@ -1,7 +1,7 @@
 /** Copies a range of an object from the read cache into the buffers of a worker, in order. */
 import { Mutex } from '../../../base/async/mutex.js';
 import { asOperatingError, OperatingError } from '../../../base/errors.js';
-import type { ObjectRange } from '../../../namespace/api/object-store.js';
+import type { ObjectRange } from '../../../engine/namespace/api/object-store.js';
 
 export class HostedRange implements ObjectRange {
   readonly #reading = new Mutex();

@@ -3,9 +3,9 @@ import type { Buffer } from 'node:buffer';
 import type { Clock } from '../../../base/async/clock.js';
 import { BufferPool } from '../../../base/data/buffers.js';
 import type { Counts } from '../../../base/data/counts.js';
-import type { DraftSizes } from '../../../namespace/api/draft-sizes.js';
-import { DraftBuffers } from '../../../objects/draft-buffers.js';
-import type { BlobSender } from '../../../storage/api/direct.js';
+import type { DraftSizes } from '../../../engine/namespace/api/draft-sizes.js';
+import { DraftBuffers } from '../../../engine/objects/draft-buffers.js';
+import type { BlobSender } from '../../../data/storage/api/direct.js';
 import type { Channel } from './channel.js';
 import {
   DIRECT_OBJECT_BLOBS_MIN,

@@ -1,7 +1,7 @@
 /** The calls that make up the object store of a worker. README.md explains them. */
-import type * as store from '../../../namespace/api/object-store.js';
-import type { BucketRules, Cause, EventRow, ReplicationStatus } from '../../../namespace/api/outbox.js';
-import type { BlobPlaces, BlobRecipe, EncodedFields, Span } from '../../../storage/api/direct.js';
+import type * as store from '../../../engine/namespace/api/object-store.js';
+import type { BucketRules, Cause, EventRow, ReplicationStatus } from '../../../engine/namespace/api/outbox.js';
+import type { BlobPlaces, BlobRecipe, EncodedFields, Span } from '../../../data/storage/api/direct.js';
 import type { BucketSummary } from '../api/partition.js';
 import type { ServedOutbox, WithTerms } from '../api/store.js';
 import type { SettingsChange } from './settings.js';

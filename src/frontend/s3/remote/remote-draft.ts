@@ -5,8 +5,8 @@
 import type { Buffer } from 'node:buffer';
 import { assert } from '../../../base/assert.js';
 import { asOperatingError, ignoreFailure, type OperatingError } from '../../../base/errors.js';
-import type { Draft, ObjectReader } from '../../../namespace/api/object-store.js';
-import type { RemoteContent } from '../../../storage/api/direct.js';
+import type { Draft, ObjectReader } from '../../../engine/namespace/api/object-store.js';
+import type { RemoteContent } from '../../../data/storage/api/direct.js';
 import type { Link } from './link.js';
 import type { Content, Handle, NewDraft } from './protocol.js';
 import { RemoteReader } from './remote-reader.js';

@@ -2,8 +2,8 @@
 import type { Buffer } from 'node:buffer';
 import { must } from '../../../base/assert.js';
 import { ignoreFailure } from '../../../base/errors.js';
-import type { ObjectInfo, ObjectPart, ObjectReader } from '../../../namespace/api/object-store.js';
-import type { PinnedRange } from '../../../storage/api/direct.js';
+import type { ObjectInfo, ObjectPart, ObjectReader } from '../../../engine/namespace/api/object-store.js';
+import type { PinnedRange } from '../../../data/storage/api/direct.js';
 import { PIECE_BYTES } from './limits.js';
 import type { Link } from './link.js';
 import type { Handle } from './protocol.js';

@@ -1,8 +1,8 @@
 /** The object store of a worker. It answers from its copy of the settings what the pool's own store answers from memory. */
 import { assert, must } from '../../../base/assert.js';
 import { refuse } from '../../../base/errors.js';
-import type * as api from '../../../namespace/api/object-store.js';
-import type { Cause, EventRow, ReplicationStatus } from '../../../namespace/api/outbox.js';
+import type * as api from '../../../engine/namespace/api/object-store.js';
+import type { Cause, EventRow, ReplicationStatus } from '../../../engine/namespace/api/outbox.js';
 import type { OtherPartitions, SourceStore } from '../api/partition.js';
 import type { Conditional, Purpose, ServedAccounts, ServedStore, WithTerms } from '../api/store.js';
 import { AnswerCache, questionOf } from './answer-cache.js';

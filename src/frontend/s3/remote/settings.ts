@@ -4,8 +4,8 @@
  * The owner counts each change in shared memory at its commit, and sends the changed rows ahead of any later answer. A worker compares that
  * generation with the one of its copy before each request, so no request that follows a change sees the old state (I11).
  */
-import { TableView, Tables } from '../../../objects/accounts/account-tables.js';
-import { STANDARD_CLASS, type Bucket, type ClassNames, type ObjectStore } from '../../../namespace/api/object-store.js';
+import { TableView, Tables } from '../../../engine/objects/accounts/account-tables.js';
+import { STANDARD_CLASS, type Bucket, type ClassNames, type ObjectStore } from '../../../engine/namespace/api/object-store.js';
 import type { ServedAccounts } from '../api/store.js';
 
 /** The numbers that a storage class can have. */

@@ -5,9 +5,9 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Cancel } from '../../../base/async/clock.js';
 import { crashOnBug, ignoreFailure, OperatingError, refuse } from '../../../base/errors.js';
-import type * as api from '../../../namespace/api/object-store.js';
-import { ObjectError } from '../../../namespace/api/object-store.js';
-import type { PinnedRange } from '../../../storage/api/direct.js';
+import type * as api from '../../../engine/namespace/api/object-store.js';
+import { ObjectError } from '../../../engine/namespace/api/object-store.js';
+import type { PinnedRange } from '../../../data/storage/api/direct.js';
 import type { OtherPartitions, SourceStore } from '../api/partition.js';
 import { withCondition } from '../calls/condition.js';
 import type { Channel } from './channel.js';

@@ -8,7 +8,7 @@ import { Buffer } from 'node:buffer';
 import * as oidc from 'openid-client';
 import type { Clock, Random } from '../../../base/async/clock.js';
 import { OperatingError, refuse } from '../../../base/errors.js';
-import type { Provider } from '../../../namespace/api/accounts.js';
+import type { Provider } from '../../../engine/namespace/api/accounts.js';
 import type { Claims } from '../api/caller.js';
 import { isPermitted, GOOGLE } from './issuers.js';
 import { SIGN_IN_SECONDS, SIGN_INS_MAX } from './limits.js';

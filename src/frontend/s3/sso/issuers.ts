@@ -2,7 +2,7 @@
 import { X509Certificate } from 'node:crypto';
 import { crashOnBug, refuse } from '../../../base/errors.js';
 import { isLoopbackHost } from '../../../base/net/proxies.js';
-import type { Provider } from '../../../namespace/api/accounts.js';
+import type { Provider } from '../../../engine/namespace/api/accounts.js';
 import { ACCOUNT } from '../policy/arns.js';
 
 export const GOOGLE = 'https://accounts.google.com';

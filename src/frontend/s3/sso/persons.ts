@@ -1,8 +1,8 @@
 /** Turns the claims of a verified token into a person's name, groups and policies. */
 import { sha256Of } from '../../../base/crypto/sha256.js';
-import { policyName } from '../../../objects/accounts/policy-names.js';
-import { hasPolicy } from '../../../objects/accounts/references.js';
-import { BUILT_IN_POLICY_NAMES, type AccountView, type Provider, type User } from '../../../namespace/api/accounts.js';
+import { policyName } from '../../../engine/objects/accounts/policy-names.js';
+import { hasPolicy } from '../../../engine/objects/accounts/references.js';
+import { BUILT_IN_POLICY_NAMES, type AccountView, type Provider, type User } from '../../../engine/namespace/api/accounts.js';
 import type { Claims, Person } from '../api/caller.js';
 import { S3Error } from '../protocol/errors.js';
 import { percentEncode } from '../protocol/request-uri.js';

@@ -10,7 +10,7 @@ import * as v from 'valibot';
 import type { Clock } from '../../../base/async/clock.js';
 import { ignoreFailure, OperatingError } from '../../../base/errors.js';
 import { printable } from '../../../base/printable.js';
-import type { AccountView, Provider } from '../../../namespace/api/accounts.js';
+import type { AccountView, Provider } from '../../../engine/namespace/api/accounts.js';
 import type { ProviderKeys } from '../api/shared-load.js';
 import { S3Error } from '../protocol/errors.js';
 import { DISCOVERY_PATH, issuerName, GOOGLE } from './issuers.js';

@@ -4,7 +4,7 @@ import type { Clock } from '../../../base/async/clock.js';
 import { asOperatingError, OperatingError } from '../../../base/errors.js';
 import { HttpClient, readBody } from '../../../base/net/http.js';
 import { printable } from '../../../base/printable.js';
-import type { Provider } from '../../../namespace/api/accounts.js';
+import type { Provider } from '../../../engine/namespace/api/accounts.js';
 import { isPermitted } from './issuers.js';
 import { PROVIDER_RESPONSE_BYTES_MAX, PROVIDER_TIMEOUT_MS } from './limits.js';
 

@@ -1,6 +1,6 @@
 /** Parses and evaluates the trust policy of a role, which says who may assume it with a provider's token. */
 import { asOperatingError } from '../../../base/errors.js';
-import type { AccountView, Provider, Role, TrustPolicy, User } from '../../../namespace/api/accounts.js';
+import type { AccountView, Provider, Role, TrustPolicy, User } from '../../../engine/namespace/api/accounts.js';
 import type { Claims } from '../api/caller.js';
 import { trusts } from '../api/role-trust.js';
 import { roleArn } from '../policy/arns.js';

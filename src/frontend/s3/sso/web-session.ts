@@ -1,6 +1,6 @@
 /** Finds the identity behind a person's session token. Every request does so, and sees any change of the accounts at once. */
-import { hasPolicy } from '../../../objects/accounts/references.js';
-import type { AccountView, Provider } from '../../../namespace/api/accounts.js';
+import { hasPolicy } from '../../../engine/objects/accounts/references.js';
+import type { AccountView, Provider } from '../../../engine/namespace/api/accounts.js';
 import type { Identity } from '../api/caller.js';
 import { hasRights, personOf, userOf } from './persons.js';
 import { mayAssume } from './trust.js';

@@ -13,7 +13,7 @@ import { deflateRawSync, inflateRawSync } from 'node:zlib';
 import { must } from '../../../base/assert.js';
 import type { Random } from '../../../base/async/clock.js';
 import { crashOnBug } from '../../../base/errors.js';
-import type { AccountView, Provider } from '../../../namespace/api/accounts.js';
+import type { AccountView, Provider } from '../../../engine/namespace/api/accounts.js';
 import { WEB_TOKEN_CHARS_MAX } from './limits.js';
 
 export const WEB_TOKEN_PREFIX = 'web.';

@@ -1,8 +1,8 @@
 /** The operations of STS: AssumeRole, GetSessionToken and GetCallerIdentity. web-identity.ts has AssumeRoleWithWebIdentity. */
 import type { Clock, Random } from '../../../base/async/clock.js';
 import { isoTime } from '../../../base/values/moment.js';
-import type { AccountView } from '../../../namespace/api/accounts.js';
-import { ROLE_SESSION_SECONDS } from '../../../namespace/limits.js';
+import type { AccountView } from '../../../engine/namespace/api/accounts.js';
+import { ROLE_SESSION_SECONDS } from '../../../engine/namespace/limits.js';
 import type { Authoriser } from '../access/authoriser.js';
 import { explain, type Decision, type Wanted } from '../access/request.js';
 import type { Identity } from '../api/caller.js';

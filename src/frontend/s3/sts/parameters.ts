@@ -1,7 +1,7 @@
 /** Validates the parameters of the STS operations. */
 import { asOperatingError } from '../../../base/errors.js';
 import { withoutByteOrderMark } from '../../../base/values/text.js';
-import type { AccountView } from '../../../namespace/api/accounts.js';
+import type { AccountView } from '../../../engine/namespace/api/accounts.js';
 import { policyText } from '../auth/keyring.js';
 import type { Claims } from '../auth/session-token.js';
 import { ACCOUNT, NAME } from '../policy/arns.js';

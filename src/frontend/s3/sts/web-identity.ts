@@ -2,8 +2,8 @@
 import type { Clock, Random } from '../../../base/async/clock.js';
 import { asOperatingError } from '../../../base/errors.js';
 import { isoTime } from '../../../base/values/moment.js';
-import type { AccountView, Provider, Role } from '../../../namespace/api/accounts.js';
-import { ROLE_SESSION_SECONDS } from '../../../namespace/limits.js';
+import type { AccountView, Provider, Role } from '../../../engine/namespace/api/accounts.js';
+import { ROLE_SESSION_SECONDS } from '../../../engine/namespace/limits.js';
 import type { Claims } from '../api/caller.js';
 import type { S3Request } from '../api/exchange.js';
 import type { SharedServing } from '../api/shared-load.js';

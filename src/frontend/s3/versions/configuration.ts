@@ -1,6 +1,6 @@
 /** Reads and sets the versioning and the Object Lock configuration of a bucket. */
-import type { DefaultRetention } from '../../../namespace/api/object-store.js';
-import { DEFAULT_RETENTION_MAX } from '../../../namespace/limits.js';
+import type { DefaultRetention } from '../../../engine/namespace/api/object-store.js';
+import { DEFAULT_RETENTION_MAX } from '../../../engine/namespace/limits.js';
 import type { S3Response } from '../api/exchange.js';
 import { checkMayWeakenLocks } from '../calls/access.js';
 import { notImplemented, requiredDocument, type BucketCall } from '../calls/call.js';

@@ -1,7 +1,7 @@
 /** Reads the version that a request names, shows versions in responses, and explains why a version was not found. */
-import { MIGRATION_SETTING } from '../../../namespace/api/migration-marks.js';
-import type { Bucket, ObjectInfo, VersionId } from '../../../namespace/api/object-store.js';
-import { ABSENT_VERSION, parseVersionId, versionIdText } from '../../../namespace/api/version-ids.js';
+import { MIGRATION_SETTING } from '../../../engine/namespace/api/migration-marks.js';
+import type { Bucket, ObjectInfo, VersionId } from '../../../engine/namespace/api/object-store.js';
+import { ABSENT_VERSION, parseVersionId, versionIdText } from '../../../engine/namespace/api/version-ids.js';
 import type { SourceStore } from '../api/partition.js';
 import { accessDenied, mayList, type ObjectName } from '../calls/access.js';
 import { invalidArgument, type BucketCall, type ReadingCall } from '../calls/call.js';

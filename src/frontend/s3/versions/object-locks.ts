@@ -1,6 +1,6 @@
 /** The retention and the legal hold of an object: their headers, and the operations that read and set them. */
-import { toMs, type LockChange, type Retention } from '../../../namespace/api/locks.js';
-import type { ObjectLock, Upload } from '../../../namespace/api/object-store.js';
+import { toMs, type LockChange, type Retention } from '../../../engine/namespace/api/locks.js';
+import type { ObjectLock, Upload } from '../../../engine/namespace/api/object-store.js';
 import type { Content } from '../access/request.js';
 import type { S3Response } from '../api/exchange.js';
 import { bypassesGovernance, checkMayWeakenLocks } from '../calls/access.js';

@@ -1,8 +1,8 @@
 /** A bucket's website configuration. It is stored as the JSON that the AWS CLI takes. */
 import * as v from 'valibot';
 import type { Infer } from '../../../base/data/schemas.js';
-import { WEBSITE_SETTING } from '../../../namespace/api/access-settings.js';
-import type { Bucket } from '../../../namespace/api/object-store.js';
+import { WEBSITE_SETTING } from '../../../engine/namespace/api/access-settings.js';
+import type { Bucket } from '../../../engine/namespace/api/object-store.js';
 import { S3Error } from '../protocol/errors.js';
 
 /** Both limits are those of AWS. */

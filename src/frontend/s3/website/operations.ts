@@ -1,5 +1,5 @@
 /** PutBucketWebsite, GetBucketWebsite and DeleteBucketWebsite. */
-import { WEBSITE_SETTING } from '../../../namespace/api/access-settings.js';
+import { WEBSITE_SETTING } from '../../../engine/namespace/api/access-settings.js';
 import type { S3Response } from '../api/exchange.js';
 import type { BucketCall } from '../calls/call.js';
 import { S3Error } from '../protocol/errors.js';

@@ -4,7 +4,7 @@ import { MessageStream } from '../../../base/async/message-stream.js';
 import { errnoName, ignoreFailure, OperatingError } from '../../../base/errors.js';
 import type { Log } from '../../../base/log.js';
 import { nativeIo } from '../../../base/native/native-io.js';
-import type { DraftSizes } from '../../../namespace/api/draft-sizes.js';
+import type { DraftSizes } from '../../../engine/namespace/api/draft-sizes.js';
 import type { Limits } from '../api/load.js';
 import type { S3ServerOptions } from '../api/server.js';
 import type { KeyPair, SharedServing } from '../api/shared-load.js';

@@ -8,7 +8,7 @@ import { repeatEvery } from '../../../base/async/repeat-every.js';
 import { closeDescriptor } from '../../../base/async/descriptors.js';
 import { asOperatingError, errnoName, ignoreFailure, OperatingError, refuse } from '../../../base/errors.js';
 import { nativeIo } from '../../../base/native/native-io.js';
-import type { ObjectStore } from '../../../namespace/api/object-store.js';
+import type { ObjectStore } from '../../../engine/namespace/api/object-store.js';
 import type { BodyBytes } from '../api/load.js';
 import type { S3ServerOptions } from '../api/server.js';
 import type { KeyPair, ProviderKeys } from '../api/shared-load.js';

@@ -10,7 +10,7 @@ import { allSettled, asOperatingError, type OperatingError } from '../../../base
 import { nativeIo } from '../../../base/native/native-io.js';
 import { ownBuild } from '../../../base/own-build.js';
 import { backoffMs } from '../../../base/tasks/backoff.js';
-import type { ObjectStore } from '../../../namespace/api/object-store.js';
+import type { ObjectStore } from '../../../engine/namespace/api/object-store.js';
 import type { BodyBytes, Limits, Load } from '../api/load.js';
 import { urlOf, type S3Server, type S3ServerOptions, type WorkersState } from '../api/server.js';
 import type { KeyPair } from '../api/shared-load.js';

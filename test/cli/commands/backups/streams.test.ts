@@ -5,7 +5,7 @@ import t from 'tap';
 import { ControlClient } from '../../../../src/admin/socket/control-client.js';
 import { must } from '../../../../src/base/assert.js';
 import { MiB } from '../../../../src/base/limits.js';
-import { foldersOf, ownUid, poolPaths } from '../../../../src/config/folders.js';
+import { foldersOf, ownUid, poolPaths } from '../../../../src/pool/config/folders.js';
 import { lacking, shell } from '../../../support/place.js';
 import { mainProgram, TestPool } from '../../../support/pool.js';
 import type { RunResult } from '../../../support/run.js';

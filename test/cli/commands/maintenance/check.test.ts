@@ -6,16 +6,16 @@ import t from 'tap';
 import { mkdir, open, readdir, readFile, stat, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { must } from '../../../../src/base/assert.js';
-import { foldersOf } from '../../../../src/config/folders.js';
+import { foldersOf } from '../../../../src/pool/config/folders.js';
 import { nativeEnvironment } from '../../../../src/pool/environment.js';
-import { readDefinition } from '../../../../src/config/pool-definition.js';
+import { readDefinition } from '../../../../src/pool/config/pool-definition.js';
 import { openPool } from '../../../../src/pool/open-pool.js';
-import { decodeInode, encodeInode } from '../../../../src/index/schema/inode-row.js';
-import { direntKey, inodeKey } from '../../../../src/index/schema/tables.js';
-import { decodeDirent } from '../../../../src/index/schema/dirent-row.js';
-import type { Transaction } from '../../../../src/index/api/index-store.js';
+import { decodeInode, encodeInode } from '../../../../src/metadata/index/schema/inode-row.js';
+import { direntKey, inodeKey } from '../../../../src/metadata/index/schema/tables.js';
+import { decodeDirent } from '../../../../src/metadata/index/schema/dirent-row.js';
+import type { Transaction } from '../../../../src/metadata/index/api/index-store.js';
 import { TestPool } from '../../../support/pool.js';
-import { pattern } from '../../../namespace/fixture.js';
+import { pattern } from '../../../engine/namespace/fixture.js';
 
 /** Changes rows of an unmounted pool directly in its index. */
 async function tamper(pool: TestPool, change: (tx: Transaction) => Promise<void>): Promise<void> {

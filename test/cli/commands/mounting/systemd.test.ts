@@ -9,7 +9,7 @@ import { exitCodes } from '../../../../src/cli/shared/exit-codes.js';
 import { fstabEntries, mountsToWaitFor } from '../../../../src/cli/commands/mounting/system.js';
 import { checkScrubCalendar } from '../../../../src/cli/commands/mounting/systemd.js';
 import { fstabLine, mountUnitName, unitsOf, type UnitOptions } from '../../../../src/cli/commands/mounting/service-units.js';
-import { parseMountOptions } from '../../../../src/config/mount-options.js';
+import { parseMountOptions } from '../../../../src/pool/config/mount-options.js';
 import { TestPool, exists, mainProgram } from '../../../support/pool.js';
 import { run } from '../../../support/run.js';
 import { longOnly } from '../../../support/tier.js';

@@ -5,7 +5,7 @@ import { must } from '../../../../src/base/assert.js';
 import { GiB, MiB } from '../../../../src/base/limits.js';
 import { formatCode } from '../../../../src/base/values/code.js';
 import type { SpacePreview } from '../../../../src/pool/offline/space-preview.js';
-import { Forecast } from '../../../../src/storage/disks/forecast.js';
+import { Forecast } from '../../../../src/data/storage/disks/forecast.js';
 import { lacking } from '../../../support/place.js';
 import { TestPool, until } from '../../../support/pool.js';
 

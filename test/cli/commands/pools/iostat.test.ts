@@ -4,7 +4,7 @@ import { open, readdir, readFile, writeFile } from 'node:fs/promises';
 import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import { noTraffic } from '../../../../src/base/data/traffic.js';
-import { trafficReport, type TrafficReport, type TrafficSample } from '../../../../src/monitoring/api/traffic-report.js';
+import { trafficReport, type TrafficReport, type TrafficSample } from '../../../../src/admin/monitoring/api/traffic-report.js';
 import { mainProgram, TestPool } from '../../../support/pool.js';
 import { run, type RunResult } from '../../../support/run.js';
 

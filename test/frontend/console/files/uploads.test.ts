@@ -2,8 +2,8 @@
 import t from 'tap';
 import { seededRandom } from '../../../../src/base/async/clock.js';
 import { UPLOAD_IDLE_MS, Uploads } from '../../../../src/frontend/console/files/uploads.js';
-import { ManualClock } from '../../../disk/manual-clock.js';
-import { openPool } from '../../../namespace/fixture.js';
+import { ManualClock } from '../../../data/disk/manual-clock.js';
+import { openPool } from '../../../engine/namespace/fixture.js';
 
 async function* zeros(bytes: number): AsyncGenerator<Uint8Array> {
   yield new Uint8Array(bytes);

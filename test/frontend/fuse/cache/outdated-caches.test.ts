@@ -8,7 +8,7 @@ import { OutdatedCaches } from '../../../../src/frontend/fuse/cache/outdated-cac
 import { IN_FLIGHT_MAX } from '../../../../src/frontend/fuse/cache/notifications.js';
 import { OutdatedRecords } from '../../../../src/frontend/fuse/session/outdated-records.js';
 import { Notify } from '../../../../src/frontend/fuse/wire/protocol.js';
-import type { ObjectChangeFeed, Outdated } from '../../../../src/namespace/api/object-change-feed.js';
+import type { ObjectChangeFeed, Outdated } from '../../../../src/engine/namespace/api/object-change-feed.js';
 
 const tick = (): Promise<void> => new Promise(setImmediate);
 const DIRECTORY = 5;

@@ -2,7 +2,7 @@
 import t from 'tap';
 import { PRIMED_BYTES_MAX } from '../../../../src/frontend/fuse/cache/priming.js';
 import { Opcode } from '../../../../src/frontend/fuse/wire/protocol.js';
-import { O_RDONLY, O_RDWR, O_TRUNC, pattern, root, ROOT } from '../../../namespace/fixture.js';
+import { O_RDONLY, O_RDWR, O_TRUNC, pattern, root, ROOT } from '../../../engine/namespace/fixture.js';
 import { bench, message, name, words } from '../front-end-bench.js';
 import { MemoryNamespace } from '../../memory-namespace.js';
 

@@ -2,8 +2,8 @@
 import t from 'tap';
 import { Opcode } from '../../../../src/frontend/fuse/wire/protocol.js';
 import { Retrieval } from '../../../../src/frontend/fuse/cache/retrieval.js';
-import { ManualClock } from '../../../disk/manual-clock.js';
-import { pattern } from '../../../namespace/fixture.js';
+import { ManualClock } from '../../../data/disk/manual-clock.js';
+import { pattern } from '../../../engine/namespace/fixture.js';
 
 const INO = 7;
 const PAGE = 4096;

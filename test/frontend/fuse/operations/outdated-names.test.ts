@@ -7,8 +7,8 @@ import { OutdatedCaches } from '../../../../src/frontend/fuse/cache/outdated-cac
 import { FuseFrontEnd } from '../../../../src/frontend/fuse/front-end.js';
 import { OutdatedRecords } from '../../../../src/frontend/fuse/session/outdated-records.js';
 import { Opcode } from '../../../../src/frontend/fuse/wire/protocol.js';
-import { until } from '../../../namespace/fixture.js';
-import { BucketRig } from '../../../objects/fixture.js';
+import { until } from '../../../engine/namespace/fixture.js';
+import { BucketRig } from '../../../engine/objects/fixture.js';
 import { FakeChannel } from '../fake-channel.js';
 import { standingClock } from '../session.js';
 

@@ -9,7 +9,7 @@ import { MOUNT_STATE_BYTES, MountState, WRITTEN_BYTES } from '../../../../src/fr
 import type { Negotiated } from '../../../../src/frontend/fuse/wire/negotiate.js';
 import { Opcode, WriteFlag } from '../../../../src/frontend/fuse/wire/protocol.js';
 import { FakeChannel, settled } from '../fake-channel.js';
-import { contentOf, O_RDWR, openPool, ROOT, root, writeFile, type Pool, type Test } from '../../../namespace/fixture.js';
+import { contentOf, O_RDWR, openPool, ROOT, root, writeFile, type Pool, type Test } from '../../../engine/namespace/fixture.js';
 import { MemoryNamespace } from '../../memory-namespace.js';
 import { standingClock } from '../session.js';
 

@@ -7,9 +7,9 @@ import { must } from '../../../../src/base/assert.js';
 import { ControlDirectory, type ControlFile } from '../../../../src/frontend/fuse/session/control-directory.js';
 import { ControlNamespace } from '../../../../src/frontend/fuse/session/control-namespace.js';
 import { CONTROL_INO, SnapshotDirectory } from '../../../../src/frontend/fuse/session/snapshot-directory.js';
-import { CONTROL_NAME } from '../../../../src/namespace/api/namespace.js';
-import type { PoolNamespace } from '../../../../src/filesystem/pool-namespace.js';
-import { codeOf, O_WRONLY, openPool, ROOT, root, writeFile } from '../../../namespace/fixture.js';
+import { CONTROL_NAME } from '../../../../src/engine/namespace/api/namespace.js';
+import type { PoolNamespace } from '../../../../src/engine/filesystem/pool-namespace.js';
+import { codeOf, O_WRONLY, openPool, ROOT, root, writeFile } from '../../../engine/namespace/fixture.js';
 
 function withControl(namespace: PoolNamespace, file: ControlFile): ControlNamespace {
   const since = { seconds: 1, nanoseconds: 0 };

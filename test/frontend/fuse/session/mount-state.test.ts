@@ -9,7 +9,7 @@ import { NO_PLACE } from '../../../../src/base/data/slot-table.js';
 import { MOUNT_STATE_BYTES, MOUNT_STATE_BYTES_MIN, MountState, WRITTEN_BYTES } from '../../../../src/frontend/fuse/session/mount-state.js';
 import { CONTROL_INO } from '../../../../src/frontend/fuse/session/snapshot-directory.js';
 import type { Negotiated } from '../../../../src/frontend/fuse/wire/negotiate.js';
-import { Unsaved } from '../../../../src/namespace/inodes/unsaved.js';
+import { Unsaved } from '../../../../src/engine/namespace/inodes/unsaved.js';
 
 const GOLDEN = new URL('../../../../../test/golden/mount-state.json', import.meta.url);
 const GOLDEN_LARGE = new URL('../../../../../test/golden/mount-state-large.json', import.meta.url);

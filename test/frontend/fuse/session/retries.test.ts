@@ -2,8 +2,8 @@
 import t from 'tap';
 import { OperatingError } from '../../../../src/base/errors.js';
 import { Retries } from '../../../../src/frontend/fuse/session/retries.js';
-import type { Attributes, Ino } from '../../../../src/namespace/api/namespace.js';
-import { ManualClock, settle } from '../../../disk/manual-clock.js';
+import type { Attributes, Ino } from '../../../../src/engine/namespace/api/namespace.js';
+import { ManualClock, settle } from '../../../data/disk/manual-clock.js';
 
 const S_IFREG = 0o100000;
 const S_IFDIR = 0o040000;

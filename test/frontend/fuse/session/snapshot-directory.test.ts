@@ -2,9 +2,9 @@
 import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import { SnapshotDirectory, SNAPSHOTS_INO } from '../../../../src/frontend/fuse/session/snapshot-directory.js';
-import { SNAPSHOT_SLOTS } from '../../../../src/index/schema/snapshot-rows.js';
-import type { Snapshot, SnapshotTree } from '../../../../src/namespace/api/snapshots.js';
-import { codeOf, O_RDONLY, openPool, ROOT, root, writeFile } from '../../../namespace/fixture.js';
+import { SNAPSHOT_SLOTS } from '../../../../src/metadata/index/schema/snapshot-rows.js';
+import type { Snapshot, SnapshotTree } from '../../../../src/engine/namespace/api/snapshots.js';
+import { codeOf, O_RDONLY, openPool, ROOT, root, writeFile } from '../../../engine/namespace/fixture.js';
 
 const options = { since: { seconds: 1, nanoseconds: 0 }, setId: false, devices: false };
 

@@ -1,8 +1,8 @@
 /** Tests ACLs, object ownership and Block Public Access. */
 import t from 'tap';
 import type { PutObjectCommandInput, S3 } from '@aws-sdk/client-s3';
-import { S3_ACL_XATTR } from '../../../../src/namespace/api/object-store.js';
-import { root } from '../../../namespace/fixture.js';
+import { S3_ACL_XATTR } from '../../../../src/engine/namespace/api/object-store.js';
+import { root } from '../../../engine/namespace/fixture.js';
 import { Bucket, codeOf } from '../operations/fixture.js';
 import { AccessRig, allow, deny, policyOf, toEveryone } from './fixture.js';
 

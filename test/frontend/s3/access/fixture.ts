@@ -3,8 +3,8 @@ import { DeleteObjectCommand, S3, S3ServiceException, type S3ClientConfig } from
 import { systemClock, systemRandom } from '../../../../src/base/async/clock.js';
 import type { S3ServerOptions } from '../../../../src/frontend/s3/api/server.js';
 import { startS3Server } from '../../../../src/frontend/s3/server.js';
-import type { Test } from '../../../namespace/fixture.js';
-import { BucketRig, owner } from '../../../objects/fixture.js';
+import type { Test } from '../../../engine/namespace/fixture.js';
+import { BucketRig, owner } from '../../../engine/objects/fixture.js';
 import { LinkedStore } from '../../../support/simulated/linked-store.js';
 import type { RawRequest } from '../operations/fixture.js';
 

@@ -5,7 +5,7 @@ import { createPresignedPost } from '@aws-sdk/s3-presigned-post';
 import t from 'tap';
 import { asMinioPolicy } from '../../../../src/frontend/s3/policy/minio.js';
 import { checkNoLeadingSlashes } from '../../../../src/frontend/s3/protocol/leading-slashes.js';
-import { BucketRig } from '../../../objects/fixture.js';
+import { BucketRig } from '../../../engine/objects/fixture.js';
 import { codeOf } from '../operations/fixture.js';
 import { assuming, callSts, putRole } from '../sts/fixture.js';
 import { AccessRig, allow, deny, policyOf, sendRaw } from './fixture.js';

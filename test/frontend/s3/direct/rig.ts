@@ -15,7 +15,7 @@ import type { EndedRequest } from '../../../../src/frontend/s3/api/audit.js';
 import { createTransferServer } from '../../../../src/frontend/s3/direct/transfer-server.js';
 import { startS3Server } from '../../../../src/frontend/s3/server.js';
 import type { Pool } from '../../../../src/pool/pool.js';
-import type { MemoryStores } from '../../../disk/object/memory-store.js';
+import type { MemoryStores } from '../../../data/disk/object/memory-store.js';
 import type { TestEtcd } from '../../../support/cluster/etcd.js';
 import { TestPartition, until, type TestPartitionOptions } from '../../../support/cluster/partition.js';
 import { JumpingClock, ManualView, SECRET } from '../../../support/cluster/routing-rig.js';

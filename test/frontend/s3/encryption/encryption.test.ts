@@ -6,11 +6,11 @@ import { must } from '../../../../src/base/assert.js';
 import { systemRandom } from '../../../../src/base/async/clock.js';
 import { KiB, MiB } from '../../../../src/base/limits.js';
 import { CustomerKey } from '../../../../src/frontend/s3/encryption/customer-key.js';
-import { WRITES_BYTES_MAX } from '../../../../src/index/kv/entry.js';
-import { encodeObjectParts, parseEtag } from '../../../../src/index/schema/object-rows.js';
-import { METADATA_BYTES_MAX } from '../../../../src/objects/limits.js';
-import { codeOf as errnoOf, O_RDONLY, O_WRONLY, root, rowsByTable } from '../../../namespace/fixture.js';
-import { contentOfReader, md5 } from '../../../objects/fixture.js';
+import { WRITES_BYTES_MAX } from '../../../../src/metadata/index/kv/entry.js';
+import { encodeObjectParts, parseEtag } from '../../../../src/metadata/index/schema/object-rows.js';
+import { METADATA_BYTES_MAX } from '../../../../src/engine/objects/limits.js';
+import { codeOf as errnoOf, O_RDONLY, O_WRONLY, root, rowsByTable } from '../../../engine/namespace/fixture.js';
+import { contentOfReader, md5 } from '../../../engine/objects/fixture.js';
 import { AccessRig, deny, policyOf, sendRaw, toEveryone } from '../access/fixture.js';
 import { Bucket, bytesOf, codeOf } from '../operations/fixture.js';
 

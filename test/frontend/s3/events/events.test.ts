@@ -1,7 +1,7 @@
 /** Sets notification and replication configurations through the S3 API, and listens for events. */
 import * as s3 from '@aws-sdk/client-s3';
 import t, { type Test } from 'tap';
-import type { TargetRow } from '../../../../src/namespace/api/outbox.js';
+import type { TargetRow } from '../../../../src/engine/namespace/api/outbox.js';
 import { KEY, ServerRig, USER } from '../server-rig.js';
 
 const Bucket = 'photos';

@@ -6,7 +6,7 @@ import { seededRandom, systemClock } from '../../../../src/base/async/clock.js';
 import { FormReader } from '../../../../src/frontend/s3/forms/form-reader.js';
 import { checkPolicy } from '../../../../src/frontend/s3/forms/policy.js';
 import { S3Error } from '../../../../src/frontend/s3/protocol/errors.js';
-import { md5 } from '../../../objects/fixture.js';
+import { md5 } from '../../../engine/objects/fixture.js';
 import { KEY, ServerRig, inPieces, mutate, type Headers, type Reply } from '../server-rig.js';
 
 const random = seededRandom(Number(process.env.SEED ?? 1));

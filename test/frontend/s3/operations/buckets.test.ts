@@ -2,8 +2,8 @@
 import type { S3 } from '@aws-sdk/client-s3';
 import t from 'tap';
 import { GiB } from '../../../../src/base/limits.js';
-import { ROOT, root, writeFile } from '../../../namespace/fixture.js';
-import { byBytes } from '../../../objects/fixture.js';
+import { ROOT, root, writeFile } from '../../../engine/namespace/fixture.js';
+import { byBytes } from '../../../engine/objects/fixture.js';
 import { Bucket, codeOf, ServedRig, type RawRequest } from './fixture.js';
 
 const rig = await ServedRig.open(t);

@@ -1,6 +1,6 @@
 /** Tests how S3 clients select a storage class, and where it is reported. */
 import t from 'tap';
-import { ARCHIVE, convert, IN_ARCHIVE, IN_STANDARD, kindsOf, setClass } from '../../../rewriting/classes/fixture.js';
+import { ARCHIVE, convert, IN_ARCHIVE, IN_STANDARD, kindsOf, setClass } from '../../../engine/rewriting/classes/fixture.js';
 import { Bucket, bytesOf, codeOf, ServedRig } from './fixture.js';
 
 const rig = await ServedRig.open(t);

@@ -1,8 +1,8 @@
 /** Holds back the durability of the log, and tests that no write is refused for a commit that a power cut could still undo. */
 import t from 'tap';
 import { OperatingError } from '../../../../src/base/errors.js';
-import { codeOf as errnoOf } from '../../../namespace/fixture.js';
-import { md5, owner } from '../../../objects/fixture.js';
+import { codeOf as errnoOf } from '../../../engine/namespace/fixture.js';
+import { md5, owner } from '../../../engine/objects/fixture.js';
 import { Bucket, codeOf, ServedRig } from './fixture.js';
 
 const rig = await ServedRig.open(t);

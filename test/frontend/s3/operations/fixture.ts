@@ -2,9 +2,9 @@
 import { GetObjectCommand, S3, S3ServiceException, DeleteObjectCommand, type GetObjectCommandInput } from '@aws-sdk/client-s3';
 import { seededRandom, systemClock, systemRandom } from '../../../../src/base/async/clock.js';
 import { startS3Server } from '../../../../src/frontend/s3/server.js';
-import type { Test } from '../../../namespace/fixture.js';
-import { MemoryStorage } from '../../../namespace/memory-storage.js';
-import { BucketRig, owner } from '../../../objects/fixture.js';
+import type { Test } from '../../../engine/namespace/fixture.js';
+import { MemoryStorage } from '../../../engine/namespace/memory-storage.js';
+import { BucketRig, owner } from '../../../engine/objects/fixture.js';
 import { LinkedStore } from '../../../support/simulated/linked-store.js';
 
 export const Bucket = 'photos';

@@ -1,9 +1,9 @@
 /** Tests what S3 clients and lifecycle rules can do with a mirror. */
 import t from 'tap';
 import { passStep, START } from '../../../../src/frontend/s3/lifecycle/pass.js';
-import { setMirror } from '../../../namespace/mirror-rows.js';
-import { changesOf, encodeStream, outgoing, receiveStream, streamOf } from '../../../history/mirrors/support.js';
-import { rollBack } from '../../../history/rollback/rig.js';
+import { setMirror } from '../../../engine/namespace/mirror-rows.js';
+import { changesOf, encodeStream, outgoing, receiveStream, streamOf } from '../../../engine/history/mirrors/support.js';
+import { rollBack } from '../../../engine/history/rollback/rig.js';
 import { AccessRig, allow, policyOf, toEveryone } from '../access/fixture.js';
 import { Bucket, codeOf, ServedRig } from './fixture.js';
 

@@ -3,8 +3,8 @@ import { createHash } from 'node:crypto';
 import type { CompletedPart, CreateMultipartUploadCommandInput } from '@aws-sdk/client-s3';
 import t from 'tap';
 import { MiB } from '../../../../src/base/limits.js';
-import { collect } from '../../../namespace/fixture.js';
-import { md5 } from '../../../objects/fixture.js';
+import { collect } from '../../../engine/namespace/fixture.js';
+import { md5 } from '../../../engine/objects/fixture.js';
 import { Bucket, bytesOf, codeOf, ServedRig } from './fixture.js';
 
 const rig = await ServedRig.open(t);

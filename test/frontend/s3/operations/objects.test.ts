@@ -2,8 +2,8 @@
 import { createHash } from 'node:crypto';
 import t from 'tap';
 import { MiB } from '../../../../src/base/limits.js';
-import { O_WRONLY, root, writeFile } from '../../../namespace/fixture.js';
-import { md5 } from '../../../objects/fixture.js';
+import { O_WRONLY, root, writeFile } from '../../../engine/namespace/fixture.js';
+import { md5 } from '../../../engine/objects/fixture.js';
 import { Bucket, bytesOf, codeOf, ServedRig } from './fixture.js';
 
 const rig = await ServedRig.open(t);

@@ -6,7 +6,7 @@ import type { Digests, S3Request } from '../../../../src/frontend/s3/api/exchang
 import { route } from '../../../../src/frontend/s3/operations/router.js';
 import { uploadIdText } from '../../../../src/frontend/s3/operations/uploads.js';
 import { asS3Error } from '../../../../src/frontend/s3/protocol/errors.js';
-import { BucketRig, md5, owner } from '../../../objects/fixture.js';
+import { BucketRig, md5, owner } from '../../../engine/objects/fixture.js';
 import { byTier } from '../../../support/tier.js';
 
 const CONTENT = Buffer.from('content');

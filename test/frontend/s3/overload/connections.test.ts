@@ -8,7 +8,7 @@ import type { Connection } from '../../../../src/frontend/s3/http/connection.js'
 import { Connections } from '../../../../src/frontend/s3/http/connections.js';
 import { ownTables } from '../../../../src/frontend/s3/overload/own-tables.js';
 import * as limits from '../../../../src/frontend/s3/protocol/limits.js';
-import { ManualClock, settle } from '../../../disk/manual-clock.js';
+import { ManualClock, settle } from '../../../data/disk/manual-clock.js';
 import { until, type RawConnection } from '../server-rig.js';
 import { GatedRig, outcomeOf } from './gated-rig.js';
 

@@ -3,7 +3,7 @@ import type { Client } from '../../../../src/frontend/s3/api/caller.js';
 import type { Handler } from '../../../../src/frontend/s3/api/exchange.js';
 import type { RefusalCause } from '../../../../src/frontend/s3/api/load.js';
 import type { S3ServerOptions } from '../../../../src/frontend/s3/api/server.js';
-import type { Test } from '../../../namespace/fixture.js';
+import type { Test } from '../../../engine/namespace/fixture.js';
 import { ServerRig, until, type Headers, type RawConnection } from '../server-rig.js';
 
 export class GatedRig {

@@ -11,7 +11,7 @@ import { Scheduler } from '../../../../src/frontend/s3/overload/scheduler.js';
 import { Slots } from '../../../../src/frontend/s3/overload/slots.js';
 import { S3Error } from '../../../../src/frontend/s3/protocol/errors.js';
 import { TIMEOUT_CHECK_MS } from '../../../../src/frontend/s3/protocol/limits.js';
-import { ManualClock, settle } from '../../../disk/manual-clock.js';
+import { ManualClock, settle } from '../../../data/disk/manual-clock.js';
 import { ServerRig, until, type RawConnection } from '../server-rig.js';
 import { GatedRig, outcomeOf } from './gated-rig.js';
 

@@ -7,7 +7,7 @@ import { Admission, ANONYMOUS } from '../../../../src/frontend/s3/overload/admis
 import { BURST_MS, FAILURE_BURST_MS } from '../../../../src/frontend/s3/overload/limits.js';
 import { SharedTables, sharedTablesBytes, WorkerTables } from '../../../../src/frontend/s3/overload/shared-tables.js';
 import { NEWCOMERS_MIN, TIMEOUT_CHECK_MS } from '../../../../src/frontend/s3/protocol/limits.js';
-import { ManualClock } from '../../../disk/manual-clock.js';
+import { ManualClock } from '../../../data/disk/manual-clock.js';
 
 function server(given: GivenLimits) {
   const [memory, clock, limits] = [new ArrayBuffer(sharedTablesBytes(2)), new ManualClock(), resolveLimits(given)];

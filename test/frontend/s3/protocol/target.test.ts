@@ -3,7 +3,7 @@ import t from 'tap';
 import { OperatingError } from '../../../../src/base/errors.js';
 import { asS3Error } from '../../../../src/frontend/s3/protocol/errors.js';
 import { parseRequestUri, percentEncode } from '../../../../src/frontend/s3/protocol/request-uri.js';
-import { ObjectError } from '../../../../src/namespace/api/object-store.js';
+import { ObjectError } from '../../../../src/engine/namespace/api/object-store.js';
 
 t.test('buckets and keys', async (t) => {
   const cases = [

@@ -5,11 +5,11 @@ import { ClusterError, Misdirected, summaryOf } from '../../../../src/frontend/s
 import { asS3Error, S3Error } from '../../../../src/frontend/s3/protocol/errors.js';
 import { Channel } from '../../../../src/frontend/s3/remote/channel.js';
 import { UNSTARTED_CALLS_MAX } from '../../../../src/frontend/s3/remote/limits.js';
-import { LockError } from '../../../../src/namespace/api/locks.js';
-import { ObjectError } from '../../../../src/namespace/api/object-store.js';
-import { QuotaError } from '../../../../src/namespace/api/quota-error.js';
-import { MirrorError } from '../../../../src/namespace/api/mirror-error.js';
-import { settle } from '../../../disk/manual-clock.js';
+import { LockError } from '../../../../src/engine/namespace/api/locks.js';
+import { ObjectError } from '../../../../src/engine/namespace/api/object-store.js';
+import { QuotaError } from '../../../../src/engine/namespace/api/quota-error.js';
+import { MirrorError } from '../../../../src/engine/namespace/api/mirror-error.js';
+import { settle } from '../../../data/disk/manual-clock.js';
 
 interface Calls {
   run: (number: number) => unknown;

@@ -5,8 +5,8 @@ import { seededRandom, systemClock } from '../../../../src/base/async/clock.js';
 import { OperatingError } from '../../../../src/base/errors.js';
 import { KiB } from '../../../../src/base/limits.js';
 import { DIRECT_PIECES_AHEAD, DIRECT_PIECES_MAX } from '../../../../src/frontend/s3/remote/limits.js';
-import { codeOf, collect, O_WRONLY, pattern, root, until, type Test } from '../../../namespace/fixture.js';
-import { BucketRig, contentOfReader } from '../../../objects/fixture.js';
+import { codeOf, collect, O_WRONLY, pattern, root, until, type Test } from '../../../engine/namespace/fixture.js';
+import { BucketRig, contentOfReader } from '../../../engine/objects/fixture.js';
 import { LinkedStore } from '../../../support/simulated/linked-store.js';
 
 const CONTENT = pattern(600 * KiB, 1);

@@ -9,9 +9,9 @@ import { RECHECKS_MAX, SETTINGS_ROWS_AT_A_TIME, SLAB_BYTES, SLABS_MAX } from '..
 import type { BucketName } from '../../../../src/frontend/s3/remote/protocol.js';
 import { SettingsFeed } from '../../../../src/frontend/s3/remote/settings.js';
 import type { Place } from '../../../../src/frontend/s3/remote/shared-memory.js';
-import { settle } from '../../../disk/manual-clock.js';
-import { codeOf, collect, pattern, until, type Test } from '../../../namespace/fixture.js';
-import { BucketRig, contentOfReader, md5, owner, reasonOf } from '../../../objects/fixture.js';
+import { settle } from '../../../data/disk/manual-clock.js';
+import { codeOf, collect, pattern, until, type Test } from '../../../engine/namespace/fixture.js';
+import { BucketRig, contentOfReader, md5, owner, reasonOf } from '../../../engine/objects/fixture.js';
 import { LinkedStore } from '../../../support/simulated/linked-store.js';
 
 const USER = { name: 'main', policies: [], groups: [], disabled: false, ...owner };

@@ -1,5 +1,5 @@
 /** A provider for the tests that only store one. */
-import type { Provider } from '../../../../src/namespace/api/accounts.js';
+import type { Provider } from '../../../../src/engine/namespace/api/accounts.js';
 
 const secrets = { clientSecret: 'c', tokenSecret: 't' };
 

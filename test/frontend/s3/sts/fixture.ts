@@ -1,7 +1,7 @@
 /** Calls STS with the signer of the AWS SDK, and provides a clock that a test can shift. */
 import type { S3 } from '@aws-sdk/client-s3';
 import { systemClock, type Clock } from '../../../../src/base/async/clock.js';
-import type { Role } from '../../../../src/namespace/api/accounts.js';
+import type { Role } from '../../../../src/engine/namespace/api/accounts.js';
 import type { AccessRig } from '../access/fixture.js';
 
 export type Parameters = Readonly<Record<string, string>>;

@@ -4,7 +4,7 @@ import { createPresignedPost } from '@aws-sdk/s3-presigned-post';
 import t from 'tap';
 import { must } from '../../../../src/base/assert.js';
 import { BYPASS_SETTING } from '../../../../src/frontend/s3/api/object-lock.js';
-import { toMs } from '../../../../src/namespace/api/locks.js';
+import { toMs } from '../../../../src/engine/namespace/api/locks.js';
 import { codeOf, ServedRig } from '../operations/fixture.js';
 
 const rig = await ServedRig.open(t);

@@ -4,7 +4,7 @@ import t from 'tap';
 import { systemClock, systemRandom } from '../../../../src/base/async/clock.js';
 import { startS3Server } from '../../../../src/frontend/s3/server.js';
 import { askHost } from '../../../admin/ask.js';
-import { root } from '../../../namespace/fixture.js';
+import { root } from '../../../engine/namespace/fixture.js';
 import { Bucket, codeOf, ServedRig } from '../operations/fixture.js';
 import { type Page, visitSite } from './visit.js';
 

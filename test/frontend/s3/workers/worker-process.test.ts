@@ -5,9 +5,9 @@ import t from 'tap';
 import { SILENCE_CHECK_MS, SILENT_CHECKS_AT_START } from '../../../../src/frontend/s3/workers/limits.js';
 import { Messages } from '../../../../src/frontend/s3/workers/protocol.js';
 import { WorkerProcess } from '../../../../src/frontend/s3/workers/worker-process.js';
-import { ManualClock } from '../../../disk/manual-clock.js';
-import type { Test } from '../../../namespace/fixture.js';
-import { BucketRig } from '../../../objects/fixture.js';
+import { ManualClock } from '../../../data/disk/manual-clock.js';
+import type { Test } from '../../../engine/namespace/fixture.js';
+import { BucketRig } from '../../../engine/objects/fixture.js';
 
 async function spawn(t: Test): Promise<{ worker: WorkerProcess; far: Socket; clock: ManualClock }> {
   const [{ store }, clock, server] = [await BucketRig.open(t), new ManualClock(), createServer().listen(0, '127.0.0.1')];

@@ -2,8 +2,8 @@
 import { join } from 'node:path';
 import type { S3Client } from '@aws-sdk/client-s3';
 import type { Test } from 'tap';
-import { partitionFolders, serviceSocket } from '../../../../src/config/cluster-settings.js';
-import { ownFolders } from '../../../../src/config/folders.js';
+import { partitionFolders, serviceSocket } from '../../../../src/pool/config/cluster-settings.js';
+import { ownFolders } from '../../../../src/pool/config/folders.js';
 import { until } from '../../pool.js';
 import { kill } from '../../run.js';
 import { relayTo } from './daemon-relay.js';

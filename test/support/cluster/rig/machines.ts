@@ -3,7 +3,7 @@ import { spawn, type ChildProcess } from 'node:child_process';
 import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { environmentIn, killAllIn } from '../../../disk/s3/test-store.js';
+import { environmentIn, killAllIn } from '../../../data/disk/s3/test-store.js';
 import { leaveNothing } from '../../janitor.js';
 import { detachOtherMounts } from '../../mount-namespace.js';
 import { mainProgram, type Teardown } from '../../pool.js';

@@ -3,9 +3,9 @@ import { mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promis
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { CreateBucketCommand, type S3Client } from '@aws-sdk/client-s3';
-import type { ClusterReport } from '../../../../src/monitoring/api/cluster-report.js';
-import type { StatusReport } from '../../../../src/monitoring/api/status-report.js';
-import { environmentIn, killAllIn, TestStore, type StoreKind } from '../../../disk/s3/test-store.js';
+import type { ClusterReport } from '../../../../src/admin/monitoring/api/cluster-report.js';
+import type { StatusReport } from '../../../../src/admin/monitoring/api/status-report.js';
+import { environmentIn, killAllIn, TestStore, type StoreKind } from '../../../data/disk/s3/test-store.js';
 import { leaveNothing } from '../../janitor.js';
 import { mainProgram, until, type Teardown } from '../../pool.js';
 import { run } from '../../run.js';

@@ -1,7 +1,7 @@
 /** Loaded into the processes of a node. It notes each creation and deletion in a store as it begins, and each direct transfer as it ends. */
 import { appendFileSync } from 'node:fs';
-import { S3ObjectClient } from '../../../../src/disk/s3/s3-client.js';
-import { S3Meters } from '../../../../src/monitoring/metrics/s3-meters.js';
+import { S3ObjectClient } from '../../../../src/data/disk/s3/s3-client.js';
+import { S3Meters } from '../../../../src/admin/monitoring/metrics/s3-meters.js';
 
 export interface StoreChange {
   readonly pid: number;

@@ -8,7 +8,7 @@ import { leaderKey } from '../../../../src/cluster/api/keys.js';
 import type { Leadership } from '../../../../src/cluster/api/leadership.js';
 import { EtcdStore } from '../../../../src/cluster/etcd/etcd-store.js';
 import { fencedLeadership } from '../../../../src/cluster/etcd/fenced-leadership.js';
-import { PartitionFront } from '../../../../src/node/partition/front.js';
+import { PartitionFront } from '../../../../src/cluster/node/partition/front.js';
 
 const sample = fencedLeadership({ kv: {} as KeyValueStore, partition: 0, revision: 0, clock: systemClock });
 sample.close();

@@ -1,0 +1,43 @@
+/**
+ * The message in which a command introduces itself, for the audit log. It precedes the first request, and is answered like a request.
+ * A daemon of an earlier version refuses it with EPROTO, which the command ignores.
+ */
+import { userInfo } from 'node:os';
+import * as v from 'valibot';
+import { integer } from '../../../base/data/schemas.js';
+import { crashOnBug } from '../../../base/errors.js';
+import { ownUid } from '../../../pool/config/folders.js';
+
+export const callerSchema = v.object({
+  verb: v.literal('caller'),
+  uid: integer(0),
+  pid: v.optional(integer(0)),
+  user: v.optional(v.string()),
+  sudoUser: v.optional(v.string()),
+  /** The path that was typed, for the requests that name only its inode. */
+  path: v.optional(v.string()),
+  /** The address of the client, for a request through the console or the HTTP API. */
+  address: v.optional(v.string()),
+});
+
+/** A token of the admin API is recorded as a user whose name begins with this. The name of a stored user has no colon. */
+export const TOKEN_USER = 'token:';
+
+export type Caller = Omit<v.InferOutput<typeof callerSchema>, 'verb'>;
+
+let own: Caller | undefined;
+
+/** Describes this process. Only the first call reads the user database. */
+export function ownCaller(): Caller {
+  return (own ??= { uid: ownUid(), pid: process.pid, user: ownName(), sudoUser: process.env.SUDO_USER });
+}
+
+function ownName(): string | undefined {
+  try {
+    return userInfo().username;
+  } catch (thrown) {
+    crashOnBug(thrown);
+    // The user is not in passwd(5).
+    return undefined;
+  }
+}

@@ -1,0 +1,262 @@
+/**
+ * Translates a status into the troubles that hold at present, and words their end. `health/verdict.ts` has judged the pool already. This
+ * file groups its problems so that one cause gives one message, and adds the early warnings: low space, overdue scrubs and backups, and SMART.
+ */
+import { DAY_SECONDS } from '../../../base/limits.js';
+import { plural } from '../../../base/plural.js';
+import { formatBytes } from '../../../base/values/size.js';
+import { damagedText, overdueText, riskText } from '../api/copies-text.js';
+import { isAlarming, SMART_MEASURES } from '../api/smart-text.js';
+import type { DiskReport, HealthProblem, ProblemCode, StatusReport } from '../api/status-report.js';
+import { behindText, refusedText } from '../api/targets-text.js';
+import { diskName, isAboutDisk } from '../health/verdict.js';
+import { conceal } from '../../../pool/process/concealed-log.js';
+import type { EventState, NewEvent } from './event-store.js';
+import { hardwareText } from './hardware.js';
+import { SCRUB_OVERDUE_SECONDS, SETTLE_MS, SLOW_SETTLE_MS, SPACE_ENOUGH_SHARE, SPACE_LOW_SHARE } from './limits.js';
+
+export interface Condition extends NewEvent {
+  /** How long it must last before it is reported. */
+  readonly settleMs: number;
+}
+
+/** By the key of each trouble. `unknown` leaves a trouble as it is, because the status cannot tell at present. */
+export type Conditions = Map<string, Condition | 'unknown'>;
+
+/** A disk passes from one of these to another, so they are forms of one trouble. */
+const UNUSABLE: readonly ProblemCode[] = ['disk-offline', 'disk-failed', 'disk-unresponsive', 'disk-read-only'];
+/** The stages of the automatic rebuild are further forms of it. */
+const REBUILD_KINDS = new Map<string | undefined, string>([
+  ['rebuilding', 'disk-rebuilding'],
+  ['blocked', 'disk-not-rebuilt'],
+  ['rebuilt', 'disk-rebuilt'],
+]);
+const SHORTAGES: readonly ProblemCode[] = ['disk-full', 'no-inodes'];
+const PASSING: readonly ProblemCode[] = ['voter', 'service'];
+/** These quote an error, which may name a file. */
+const QUOTING: readonly ProblemCode[] = ['service', 'scrub-damage', 'sync-failed', 'read-only', 's3', 'audit'];
+
+const isUnavailable = ({ state }: DiskReport): boolean => state === 'offline' || state === 'failed';
+
+export function hasOutage({ disks }: StatusReport): boolean {
+  return disks.some((disk) => disk.role === 'data' && isUnavailable(disk) && disk.rebuild?.state !== 'rebuilt');
+}
+
+/** Removes names from an error message of an encrypted pool, as its log does (I13). */
+export function withoutNames({ encrypted }: StatusReport, message: string): string {
+  return encrypted === true ? conceal(message) : message;
+}
+
+function deviceSentence({ hardware }: DiskReport): string[] {
+  return hardware ? [`Its device is ${hardwareText(hardware)}.`] : [];
+}
+
+function smartConditions(disk: DiskReport, troubles: EventState['troubles'] = {}): Conditions {
+  const found: Conditions = new Map();
+  const { smart, readings } = disk.hardware ?? {};
+  const warning = (kind: string, text: string): Condition => {
+    const message = [diskName(disk), text, ...deviceSentence(disk)].join(' ');
+    return { kind, severity: 'warning', message, disk: disk.number, settleMs: 0 };
+  };
+  if (smart !== 'passed')
+    found.set(`smart:${disk.id}`, smart ? warning('smart-failing', 'is about to fail, according to SMART. Replace it.') : 'unknown');
+  for (const measure of SMART_MEASURES) {
+    const { kind, field, text, remedy } = measure;
+    const [key, amount] = [`${kind}:${disk.id}`, readings?.[field] ?? null];
+    if (amount === null) found.set(key, 'unknown');
+    else if (isAlarming(measure, readings, key in troubles))
+      found.set(key, { ...warning(kind, `reports ${text(amount)} through SMART. ${remedy}`), amount });
+  }
+  return found;
+}
+
+export function smartWarnings(disk: DiskReport): string[] {
+  return [...smartConditions(disk).values()].flatMap((each) => (each === 'unknown' ? [] : each.message));
+}
+
+function addDisk(found: Conditions, { problems }: StatusReport, state: EventState, disk: DiskReport): void {
+  const own = problems.filter((problem) => isAboutDisk(problem, disk));
+  const condition = ({ code, message }: HealthProblem, more: readonly string[] = []): Condition => ({
+    kind: code,
+    // Only the operator declares a disk failed.
+    severity: code === 'disk-failed' ? 'info' : 'warning',
+    message: [message, ...deviceSentence(disk), ...more].join(' '),
+    disk: disk.number,
+    settleMs: isUnavailable(disk) ? 0 : SETTLE_MS,
+  });
+  const unusable = own.find(({ code }) => UNUSABLE.includes(code));
+  const tallies = problems.filter(({ code }) => code === 'disks-missing').map(({ message }) => message);
+  const key = `disk:${disk.id}`;
+  // The loss of the disk is always the first event.
+  const stage = key in state.troubles ? REBUILD_KINDS.get(disk.rebuild?.state) : undefined;
+  if (unusable !== undefined) found.set(key, { ...condition(unusable, isUnavailable(disk) ? tallies : []), kind: stage ?? unusable.code });
+  else if (!disk.present) found.set(key, 'unknown');
+  for (const code of SHORTAGES) {
+    const shortage = own.find((problem) => problem.code === code);
+    if (shortage !== undefined) found.set(`${code}:${disk.id}`, condition(shortage));
+    else if (unusable !== undefined) found.set(`${code}:${disk.id}`, 'unknown');
+  }
+}
+
+function addPool(found: Conditions, status: StatusReport): void {
+  // The message about a disk tells how many are missing, and the tracker follows endangered blobs itself.
+  const problems = status.problems.filter(
+    ({ code, health }) =>
+      ![...UNUSABLE, ...SHORTAGES, 'blobs-endangered'].includes(code) && (code !== 'disks-missing' || health === 'failing'),
+  );
+  for (const code of new Set(problems.map((problem) => problem.code))) {
+    const same = problems.filter((problem) => problem.code === code);
+    found.set(code, {
+      kind: code,
+      severity: same.some(({ health }) => health === 'failing') ? 'critical' : 'warning',
+      message: same.map(({ message }) => (QUOTING.includes(code) ? withoutNames(status, message) : message)).join(' '),
+      settleMs: PASSING.includes(code) ? SLOW_SETTLE_MS : SETTLE_MS,
+    });
+  }
+  // A daemon that was started for one command runs neither S3 nor the schedules.
+  if (status.work !== null) for (const key of ['s3', 'service', 'audit']) found.set(key, 'unknown');
+  // Only the count of shards finds damaged rows, and the first one can take long.
+  if (!found.has('index-damaged') && status.disks.every((disk) => disk.counted_at === null)) found.set('index-damaged', 'unknown');
+}
+
+function spaceText({ free_bytes: free, usable_bytes: usable }: StatusReport): string {
+  return `${formatBytes(free)} of ${formatBytes(usable)} is free`;
+}
+
+function addSpace(found: Conditions, status: StatusReport, state: EventState): void {
+  const share = 'space' in state.troubles ? SPACE_ENOUGH_SHARE : SPACE_LOW_SHARE;
+  const refuses = status.problems.some(({ code }) => code === 'too-few-disks');
+  const unmeasured = status.problems.some(({ code }) => code === 'disk-unresponsive' || code === 'disk-read-only');
+  const message = `Space is running low: ${spaceText(status)}. Delete files, or run "ostraka disk add".`;
+  if (status.usable_bytes > 0 && !refuses && status.free_bytes < share * status.usable_bytes)
+    // The loss of a disk lowers the free space, so the warning waits to see whether it returns.
+    found.set('space', { kind: 'space-low', severity: 'warning', message, settleMs: hasOutage(status) ? SLOW_SETTLE_MS : SETTLE_MS });
+  else if (status.usable_bytes === 0 || refuses || unmeasured || hasOutage(status)) found.set('space', 'unknown');
+}
+
+function addScrub(found: Conditions, status: StatusReport, { scrubbedAt, since }: EventState, now: number): void {
+  const seconds = now - (scrubbedAt ?? since);
+  if (seconds < SCRUB_OVERDUE_SECONDS) return;
+  const days = plural(Math.floor(seconds / DAY_SECONDS), 'day');
+  const message = `No scrub has finished for ${days}, so damage may go unnoticed. Run "ostraka scrub ${status.pool}".`;
+  found.set('scrub', isScrubbing(status) ? 'unknown' : { kind: 'scrub-overdue', severity: 'warning', message, settleMs: SETTLE_MS });
+}
+
+/** The troubles of a backup, with the words for their ends. Their keys continue with a colon and the name of the backup. */
+const BACKUP_TROUBLES = new Map([
+  ['backup-overdue', 'is no longer overdue'],
+  ['backup-failed', 'has made a good copy again'],
+  ['backup-damaged', 'is no longer damaged'],
+  ['backup-at-risk', 'is no longer known to be at risk'],
+]);
+const MIRROR_FAILED = 'replica-failed';
+
+function addCopies(found: Conditions, status: StatusReport, state: EventState, now: number): void {
+  const { backups, replicas } = status;
+  if (!backups || !replicas) {
+    for (const key of Object.keys(state.troubles))
+      if ([...BACKUP_TROUBLES.keys(), MIRROR_FAILED].includes(key.split(':')[0] ?? '')) found.set(key, 'unknown');
+    return;
+  }
+  for (const backup of backups) {
+    const { name, overdue, last_failure: failure } = backup;
+    const cause = failure === null ? '' : withoutNames(status, failure.message).replace(/\.?$/, '.');
+    // A pool that has just been opened gets the time to make a copy, and a failed run to be retried.
+    const warn = (kind: string, message: string | undefined, settleMs = SLOW_SETTLE_MS): unknown =>
+      message && found.set(`${kind}:${name}`, { kind, severity: 'warning', message, settleMs });
+    warn('backup-damaged', damagedText(backup, status.pool), 0);
+    warn('backup-at-risk', riskText(backup, true), 0);
+    if (overdue) warn('backup-overdue', overdueText(backup, now) + (failure === null ? '' : ` The last run failed: ${cause}`));
+    if (failure !== null) warn('backup-failed', `Backup "${name}" has failed: ${cause}`);
+  }
+  const stuck = replicas.flatMap(({ path, failure }) => (failure === null ? [] : withoutNames(status, `"${path}": ${failure}`)));
+  const message = `Received changes cannot be applied, so a mirror still shows its old state: ${stuck.join('; ')}.`;
+  if (stuck.length > 0) found.set(MIRROR_FAILED, { kind: MIRROR_FAILED, severity: 'warning', message, settleMs: SLOW_SETTLE_MS });
+}
+
+/** The keys of these troubles continue with a colon and the name of the target. */
+const TARGET_TROUBLES = { 'target-behind': behindText, 'replication-failed': refusedText };
+
+function addTargets(found: Conditions, status: StatusReport, state: EventState): void {
+  // A daemon that was started for one command delivers nothing.
+  const targets = status.work === null ? status.targets : undefined;
+  for (const [kind, textOf] of Object.entries(TARGET_TROUBLES)) {
+    if (!targets) for (const key of Object.keys(state.troubles)) if (key.startsWith(`${kind}:`)) found.set(key, 'unknown');
+    for (const target of targets ?? []) {
+      const { failure, last_refusal: refusal } = target;
+      const concealed = { failure: failure && { ...failure, message: withoutNames(status, failure.message) } };
+      const message = textOf({ ...target, ...concealed, last_refusal: refusal && withoutNames(status, refusal) });
+      if (message !== undefined) found.set(`${kind}:${target.name}`, { kind, severity: 'warning', message, settleMs: SLOW_SETTLE_MS });
+    }
+  }
+}
+
+export function isScrubbing({ jobs }: StatusReport): boolean {
+  return jobs.some(({ kind, state }) => kind === 'scrub' && (state === 'running' || state === 'waiting'));
+}
+
+/** @param now seconds since 1970 */
+export function conditionsOf(status: StatusReport, state: EventState, now: number): Conditions {
+  const found: Conditions = new Map();
+  for (const disk of status.disks) addDisk(found, status, state, disk);
+  for (const [key, condition] of status.disks.flatMap((disk) => [...smartConditions(disk, state.troubles)])) found.set(key, condition);
+  addPool(found, status);
+  addSpace(found, status, state);
+  addScrub(found, status, state, now);
+  addCopies(found, status, state, now);
+  addTargets(found, status, state);
+  return found;
+}
+
+/** Words the end of the trouble with this key. */
+export function endingOf(key: string, trouble: EventState['troubles'][string], status: StatusReport): Pick<NewEvent, 'kind' | 'message'> {
+  const [topic, id] = key.split(':');
+  const outcome = BACKUP_TROUBLES.get(topic ?? '');
+  if (outcome !== undefined) {
+    return {
+      kind: 'resolved',
+      message: `Backup "${id ?? ''}" ${status.backups?.some(({ name }) => name === id) ? outcome : 'was removed'}.`,
+    };
+  }
+  if (topic === 'node' || topic === 'host' || topic === 'partition' || (topic !== undefined && topic in TARGET_TROUBLES))
+    return { kind: 'resolved', message: `This problem is over: ${trouble.message}` };
+  const disk = status.disks.find((each) => each.id === id);
+  const health = `The pool's health is ${status.health}.`;
+  if (id !== undefined && disk === undefined) return { kind: 'disk-removed', message: `Disk ${trouble.disk} has left the pool. ${health}` };
+  if (topic === 'disk' && disk !== undefined)
+    return { kind: 'disk-online', message: [`${diskName(disk)} is back online.`, ...deviceSentence(disk), health].join(' ') };
+  if (topic === 'damage') return { kind: 'damage-repaired', message: `No shard is known to be damaged or missing any more. ${health}` };
+  if (topic === 'space') return { kind: 'resolved', message: `There is enough space again: ${spaceText(status)}.` };
+  if (topic === 'scrub') return { kind: 'resolved', message: 'No scrub is overdue any more.' };
+  return { kind: 'resolved', message: `${health} This problem is over: ${trouble.message}` };
+}
+
+/** The parts of a cluster that are down, and so cannot report that themselves. */
+export interface ClusterOutages {
+  readonly nodes: readonly string[];
+  readonly partitions: readonly number[];
+  /** A host's store has its own receivers, which the operator of a cluster need not know of. */
+  readonly hosts: readonly { readonly host: string; readonly message: string; readonly isFailing: boolean }[];
+  /** Only one leader reports them. Another keeps what it has reported earlier open until it is over. */
+  readonly reports: boolean;
+}
+
+/** A restart and a change of leader end before they are reported. */
+export function clusterConditions(outages: ClusterOutages | undefined): Conditions {
+  const conditions: Conditions = new Map();
+  const add = (key: string, event: NewEvent): unknown =>
+    conditions.set(key, outages?.reports ? { ...event, settleMs: SLOW_SETTLE_MS } : 'unknown');
+  for (const node of outages?.nodes ?? [])
+    add(`node:${node}`, { kind: 'node-offline', severity: 'warning', message: `Node "${node}" of the cluster is offline.` });
+  for (const { host, message, isFailing } of outages?.hosts ?? []) {
+    const severity = isFailing ? 'critical' : 'warning';
+    add(`host:${host}/${severity}`, { kind: 'host-problem', severity, message: `Host "${host}" of the cluster: ${message}` });
+  }
+  for (const number of outages?.partitions ?? [])
+    add(`partition:${number}`, {
+      kind: 'partition-unserved',
+      severity: 'critical',
+      message: `No node serves partition ${number} of the cluster.`,
+    });
+  return conditions;
+}

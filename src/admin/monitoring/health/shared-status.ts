@@ -1,0 +1,40 @@
+/** Shares a pool's status among callers that must answer in time. Only one status is in progress, however long it takes. */
+import type { Clock } from '../../../base/async/clock.js';
+import { ignoreFailure } from '../../../base/errors.js';
+import type { StatusReport } from '../api/status-report.js';
+
+type Waiter = (status: StatusReport | undefined) => void;
+
+export class SharedStatus {
+  /** The newest status that succeeded, and when it was complete. */
+  last: { readonly status: StatusReport; readonly monotonicMs: number } | undefined;
+  #waiting: Set<Waiter> | undefined;
+
+  constructor(
+    private readonly read: () => Promise<StatusReport>,
+    private readonly clock: Clock,
+  ) {}
+
+  /** Resolves with the status in progress or else a new one, and with undefined if that fails or takes longer than `waitMs`. */
+  next(waitMs: number): Promise<StatusReport | undefined> {
+    const starts = this.#waiting === undefined;
+    const waiting = (this.#waiting ??= new Set());
+    return new Promise((resolve) => {
+      const cancel = this.clock.after(waitMs, () => end(undefined));
+      const end: Waiter = (status) => {
+        cancel();
+        waiting.delete(end);
+        resolve(status);
+      };
+      waiting.add(end);
+      if (starts) void this.#refresh(waiting);
+    });
+  }
+
+  async #refresh(waiting: ReadonlySet<Waiter>): Promise<void> {
+    const status = await this.read().catch(ignoreFailure);
+    if (status !== undefined) this.last = { status, monotonicMs: this.clock.monotonicMs() };
+    this.#waiting = undefined;
+    for (const end of waiting) end(status);
+  }
+}

@@ -1,0 +1,115 @@
+/** Makes the cluster's authority, a host's certificate and the list of revoked ones, with openssl(1). */
+import { execFile } from 'node:child_process';
+import { generateKeyPairSync, X509Certificate } from 'node:crypto';
+import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import { asOperatingError, ignoreFailure, refuse } from '../../base/errors.js';
+import { exists } from '../../base/owned-files.js';
+import { renameDurably, replacePrivateFile } from '../../pool/config/folders.js';
+import { alternativeName, type Host } from './host.js';
+import { AUTHORITY_MS, BACKDATE_MS, CERTIFICATE_MS } from './limits.js';
+
+type Signer = Pick<Host, 'files'>;
+type Openssl = (...words: string[]) => Promise<void>;
+
+const configuration = (host: string): string => `
+[ca]
+default_ca = own
+[own]
+database = index
+serial = serial
+new_certs_dir = .
+default_md = sha256
+policy = names
+[names]
+commonName = supplied
+[req]
+distinguished_name = names
+[authority]
+basicConstraints = critical, CA:true, pathlen:0
+keyUsage = critical, keyCertSign, cRLSign
+subjectKeyIdentifier = hash
+[host]
+basicConstraints = critical, CA:false
+keyUsage = critical, digitalSignature
+extendedKeyUsage = serverAuth, clientAuth
+authorityKeyIdentifier = keyid
+subjectAltName = ${alternativeName(host)}
+`;
+
+const timeOf = (ms: number): string => new Date(ms).toISOString().replace(/[-:T]|\.\d+/g, '');
+/** openssl wants whole bytes without leading zeros, which an id may have. */
+const serialOf = (id: string): string => `01${id.toUpperCase()}`;
+
+/** Runs `work` in a directory that has the files of `openssl ca`, and then moves its file `out` to `path`. */
+async function produce(
+  { files }: Signer,
+  path: string,
+  inputs: Record<string, string>,
+  work: (openssl: Openssl) => Promise<void>,
+): Promise<void> {
+  const cwd = await mkdtemp(join(files.folder, 'signing-'));
+  try {
+    for (const [name, text] of Object.entries({ index: '', config: configuration('localhost'), ...inputs }))
+      await writeFile(join(cwd, name), text);
+    await work(async (...words) => {
+      await promisify(execFile)('openssl', words, { cwd }).catch((thrown: unknown) => {
+        const { code, message } = asOperatingError(thrown);
+        if (code === 'ENOENT') refuse(code, 'the program openssl is not installed', 'On Debian, run: apt install openssl');
+        refuse('EIO', `a certificate could not be made: ${message.replace(/\s+/g, ' ')}`);
+      });
+    });
+    await writeFile(`${path}.new`, await readFile(join(cwd, 'out')), { mode: 0o600, flush: true });
+    await renameDurably(`${path}.new`, path);
+  } finally {
+    await rm(cwd, { recursive: true, force: true });
+  }
+}
+
+async function ensureKey(path: string): Promise<void> {
+  if (await exists(path)) return;
+  const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'prime256v1' });
+  await replacePrivateFile(path, privateKey.export({ type: 'pkcs8', format: 'pem' }).toString());
+}
+
+async function certify(host: Host, kind: 'authority' | 'host', nowMs: number): Promise<void> {
+  const { files } = host;
+  const [path, key, name, serial, lifeMs, issuer] =
+    kind === 'host'
+      ? [files.cert, files.key, host.name, serialOf(host.id), CERTIFICATE_MS, ['-cert', files.authority]]
+      : [files.authority, files.authorityKey, `Ostraka ${host.id}`, '01', AUTHORITY_MS, ['-selfsign']];
+  await ensureKey(key);
+  await produce(host, path, { config: configuration(host.host), serial: `${serial}\n` }, async (openssl) => {
+    await openssl('req', '-config', 'config', '-new', '-key', key, '-subj', `/CN=${name}`, '-out', 'request');
+    const dates = ['-startdate', timeOf(nowMs - BACKDATE_MS), '-enddate', timeOf(nowMs + lifeMs)];
+    const signing = [...issuer, '-keyfile', files.authorityKey, '-extensions', kind, ...dates];
+    await openssl('ca', '-config', 'config', '-batch', '-notext', ...signing, '-in', 'request', '-out', 'out');
+  });
+}
+
+export async function ensureAuthority(host: Host, nowMs: number): Promise<void> {
+  if (!(await exists(host.files.authority))) await certify(host, 'authority', nowMs);
+}
+
+/** Makes the host's certificate unless it has one with half of its time left. The key stays, so one rename renews the pair. */
+export async function ensureCertificate(host: Host, nowMs: number): Promise<boolean> {
+  const present = await readFile(host.files.cert)
+    .then((pem) => new X509Certificate(pem))
+    .catch(ignoreFailure);
+  const isCurrent = present && Date.parse(present.validFrom) <= nowMs && Date.parse(present.validTo) - nowMs > CERTIFICATE_MS / 2;
+  if (isCurrent === true) return false;
+  await certify(host, 'host', nowMs);
+  return true;
+}
+
+/** Writes the list that etcd consults at each new connection. It is in DER, which every release of etcd reads. */
+export function revokeHosts(signer: Signer, ids: readonly string[], nowMs: number): Promise<void> {
+  const { files } = signer;
+  const index = ids.map((id) => `R\t99991231235959Z\t${timeOf(nowMs).slice(2)}\t${serialOf(id)}\tunknown\t/CN=${id}\n`).join('');
+  return produce(signer, files.revoked, { index }, async (openssl) => {
+    const signing = ['-cert', files.authority, '-keyfile', files.authorityKey];
+    await openssl('ca', '-config', 'config', '-gencrl', '-crldays', '36500', ...signing, '-out', 'list');
+    await openssl('crl', '-in', 'list', '-outform', 'DER', '-out', 'out');
+  });
+}

@@ -1,0 +1,90 @@
+/** A host's connection to etcd, with the list of hosts and the lock under which it changes. */
+import { Buffer } from 'node:buffer';
+import { systemClock } from '../../base/async/clock.js';
+import { repeatEvery } from '../../base/async/repeat-every.js';
+import { asOperatingError, ignoreFailure, refuse, type ErrnoName } from '../../base/errors.js';
+import type { KeyValueStore } from '../api/key-value.js';
+import { HOSTS_KEY, HOSTS_LOCK_KEY } from '../api/keys.js';
+import { connectEtcd } from '../etcd/connect.js';
+import { EtcdAdmin } from '../etcd/etcd-admin.js';
+import { findHosts, type HostRecord, type Hosts } from '../registry/hosts.js';
+import { encodeRecord } from '../registry/records.js';
+import { etcdSettings, logOf, type Host } from './host.js';
+import { HOST_LEASE_SECONDS, POLL_MS, ROUND_MS, STALLED_MS } from './limits.js';
+
+/** What a command is waiting for. With `advances`, the wait has no time limit. */
+export interface Waiting {
+  readonly state: string;
+  readonly advances?: boolean;
+}
+
+/** These errors pass when a service has started, or a leader is elected. */
+const PASSING: readonly ErrnoName[] = ['ENOTCONN', 'ECONNRESET', 'EBUSY', 'ETIMEDOUT'];
+
+export class Connection {
+  private constructor(
+    readonly host: Host,
+    readonly kv: KeyValueStore,
+    readonly etcd: EtcdAdmin,
+    private readonly progress: (state: string) => void,
+  ) {}
+
+  static async open(host: Host, progress: (state: string) => void = () => undefined): Promise<Connection> {
+    const settings = etcdSettings(host);
+    return new Connection(host, await connectEtcd(settings, host.cluster), await EtcdAdmin.connect(settings, host.cluster), progress);
+  }
+
+  close(): void {
+    this.kv.close();
+    this.etcd.close();
+  }
+
+  async hosts(): Promise<Hosts> {
+    const hint = `If "ostraka cluster create ${this.host.cluster}" was interrupted, repeat it.`;
+    return (await findHosts(this.kv)) ?? refuse('ENOENT', 'etcd holds no list of hosts', hint);
+  }
+
+  /** Adds or replaces records, in one step. */
+  async putHosts(...records: readonly HostRecord[]): Promise<void> {
+    for (;;) {
+      const { list, revision } = await this.hosts();
+      const hosts = [...new Map([...list.hosts, ...records].map((each) => [each.id, each])).values()];
+      const put = { put: HOSTS_KEY, value: encodeRecord({ ...list, version: list.version + 1, hosts }) };
+      if ((await this.kv.transact([{ key: HOSTS_KEY, modRevision: revision }], [put])).succeeded) return;
+    }
+  }
+
+  /** Runs `work` while no other host changes the hosts or pauses a member of etcd. @throws OperatingError EBUSY */
+  async exclusively<T>(work: () => Promise<T>): Promise<T> {
+    const lease = await this.kv.grantLease(HOST_LEASE_SECONDS);
+    const stopRenewing = repeatEvery(systemClock, ROUND_MS, async () => void (await lease.renew().catch(ignoreFailure)));
+    try {
+      const take = { put: HOSTS_LOCK_KEY, value: Buffer.from(this.host.name), lease };
+      const { succeeded } = await this.kv.transact([{ key: HOSTS_LOCK_KEY, createRevision: 0 }], [take]);
+      return succeeded ? await work() : refuse('EBUSY', 'another command is changing the hosts');
+    } finally {
+      stopRenewing();
+      await lease.revoke().catch(ignoreFailure);
+    }
+  }
+
+  /** Repeats a step until it waits for nothing. @throws OperatingError ETIMEDOUT with what it waited for, and the step's lasting errors */
+  async until(step: () => Promise<Waiting | void>): Promise<void> {
+    for (let sinceMs = systemClock.monotonicMs(); ; await systemClock.sleep(POLL_MS)) {
+      const waiting = await step().catch((thrown: unknown): Waiting => {
+        const error = asOperatingError(thrown);
+        if (!PASSING.includes(error.code)) throw error;
+        return { state: error.message };
+      });
+      if (waiting === undefined) return;
+      this.progress(waiting.state);
+      if (waiting.advances === true) sinceMs = systemClock.monotonicMs();
+      if (systemClock.monotonicMs() - sinceMs > STALLED_MS)
+        refuse(
+          'ETIMEDOUT',
+          `the command has not finished: ${waiting.state}`,
+          `See ${logOf(this.host, 'host')}. Repeat the command to continue.`,
+        );
+    }
+  }
+}

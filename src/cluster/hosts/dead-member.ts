@@ -1,0 +1,45 @@
+/**
+ * Passes the vote of a dead host in etcd to a host that has none (I19). The partitions decide when a host is dead, by their `rebuild-after`.
+ * This only removes the dead member. `followMembers` then fills the place, and lets the old host continue without a member if it returns.
+ */
+import type { Log } from '../../base/log.js';
+import type { Member } from '../etcd/etcd-admin.js';
+import { activeHosts } from '../registry/hosts.js';
+import type { StatusReport } from '../../admin/monitoring/api/status-report.js';
+import type { Connection } from './connection.js';
+import { memberOf, otherVoters, wantedMembers } from './etcd-member.js';
+import { partitionStates, storeIn } from './readiness.js';
+
+/** @param statuses returns the status of each partition */
+export async function releaseDeadMember(connection: Connection, log: Log, statuses = partitionStates): Promise<void> {
+  // Most rounds find nothing, and need no lock.
+  if ((await deadMember(connection, statuses)) === undefined) return;
+  await connection.exclusively(async () => {
+    const member = await deadMember(connection, statuses);
+    if (member === undefined) return;
+    log('warn', `host "${member.name}" is dead, so another host takes its vote in etcd`);
+    await connection.etcd.remove(member);
+  });
+}
+
+/** Returns a member only if this host could replace it. The member does not answer, so its removal costs no majority. */
+async function deadMember(
+  connection: Connection,
+  statuses: (connection: Connection) => Promise<StatusReport[]>,
+): Promise<Member | undefined> {
+  const { host, etcd } = connection;
+  const { list, states } = await connection.hosts();
+  const active = activeHosts(list);
+  const silent = active.filter(({ id }) => !states.has(id));
+  if (silent.length === 0 || !active.some(({ id }) => id === host.id)) return undefined;
+  const members = await etcd.members();
+  const isSettled = members.length === wantedMembers(list) && !members.some(({ isLearner }) => isLearner);
+  if (!isSettled || memberOf(members, host) !== undefined) return undefined;
+  const { away } = await otherVoters(etcd);
+  const absent = silent.filter((each) => memberOf(away, each) !== undefined);
+  if (absent.length === 0) return undefined;
+  const partitions = await statuses(connection);
+  const stages = ['rebuilding', 'blocked', 'rebuilt'];
+  const dead = absent.find((each) => partitions.some((status) => stages.includes(storeIn(status, each)?.rebuild?.state ?? '')));
+  return dead && memberOf(members, dead);
+}

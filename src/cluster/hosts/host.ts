@@ -1,0 +1,97 @@
+/** This machine as a host of a cluster: its settings, its files and its addresses. */
+import { readFile } from 'node:fs/promises';
+import { isIP } from 'node:net';
+import { join } from 'node:path';
+import * as v from 'valibot';
+import { asOperatingError, OperatingError, orElse, refuse } from '../../base/errors.js';
+import { hostFiles, type HostFiles } from '../../base/user-folders.js';
+import type { EtcdSettings } from '../../pool/config/etcd-settings.js';
+import { hostEntries, hostListSchema, planSchema, type HostList, type HostRecord } from '../registry/hosts.js';
+import { replacePrivateFile, type Folders } from '../../pool/config/folders.js';
+import { isPoolName } from '../../pool/config/pool-definition.js';
+import { formatListen, s3SettingsSchema } from '../../pool/config/s3-settings.js';
+
+/** A host uses five ports in a row. None is etcd's usual one, which the distribution's own service may hold. */
+export const PORT_OFFSETS = { node: 0, admission: 1, store: 2, etcd: 3, etcdPeers: 4 } as const;
+export type Service = keyof typeof PORT_OFFSETS;
+export const SERVICES = Object.keys(PORT_OFFSETS) as Service[];
+
+const settingsSchema = v.object({
+  ...hostEntries,
+  /** The local address on which its services listen. */
+  bind: v.string(),
+  /** Where a new node serves S3. */
+  s3: v.pick(s3SettingsSchema, ['host', 'port', 'tls']),
+  /** Only the host that has created the cluster has it. */
+  plan: v.optional(planSchema),
+});
+export type HostSettings = v.InferOutput<typeof settingsSchema>;
+
+export interface Host extends HostSettings {
+  readonly cluster: string;
+  readonly folders: Folders;
+  readonly files: HostFiles;
+}
+
+export type Place = Pick<HostRecord, 'host' | 'port'>;
+
+export const portOf = ({ port }: Place, service: Service): number => port + PORT_OFFSETS[service];
+export const urlOf = (place: Place, service: Service): string =>
+  `https://${formatListen({ host: place.host, port: portOf(place, service) })}`;
+export const isSamePlace = (a: Place, b: Place): boolean => a.host === b.host && a.port === b.port;
+export const storePool = (cluster: string): string => `${cluster}-store`;
+export const STORE_BUCKET = 'shards';
+/** The prefix tells the store from that of an earlier host at the same address. */
+export const storeAddress = (cluster: string, host: Place & { readonly id: string }): string =>
+  `s3://${STORE_BUCKET}/${host.id}?endpoint=${urlOf(host, 'store')}&cluster=${cluster}`;
+export const etcdFolder = ({ folders, cluster, id }: Host): string => join(folders.state, `${cluster}.etcd`, id);
+export const logOf = ({ folders, cluster }: Host, what: 'host' | 'etcd'): string => join(folders.state, `${cluster}.${what}.log`);
+export const alternativeName = (host: string): string => `${isIP(host) === 0 ? 'DNS' : 'IP'}:${host}`;
+
+export function etcdSettings({ files, ...place }: Host): EtcdSettings {
+  const { members: membersFile, authority: caFile, cert: certFile, key: keyFile } = files;
+  return { endpoints: [urlOf(place, 'etcd')], membersFile, caFile, certFile, keyFile };
+}
+
+/** The message never quotes the file, which holds secrets. */
+async function readJson<T>(path: string, schema: v.GenericSchema<unknown, T>): Promise<T | undefined> {
+  const text = await readFile(path, 'utf8').catch((thrown: unknown) => {
+    const error = asOperatingError(thrown, { path });
+    if (error.code !== 'ENOENT') throw error;
+  });
+  if (text === undefined) return undefined;
+  const parsed = v.safeParse(v.pipe(v.string(), v.parseJson(), schema), text);
+  if (parsed.success) return parsed.output;
+  throw new OperatingError('EBADMSG', 'this file of the host is damaged', { path });
+}
+
+export async function findHost(folders: Folders, cluster: string): Promise<Host | undefined> {
+  const files = hostFiles(folders, cluster);
+  const settings = isPoolName(cluster) ? await readJson(files.settings, settingsSchema) : undefined;
+  return settings && { ...settings, cluster, folders, files };
+}
+
+export async function readHost(folders: Folders, cluster: string): Promise<Host> {
+  const hint = 'Run the command on a machine that "ostraka cluster create" or an invitation has set up.';
+  return (await findHost(folders, cluster)) ?? refuse('ENOENT', `this machine is not a host of a cluster named "${cluster}"`, hint);
+}
+
+export const writeHost = (host: Host): Promise<void> => updateFile(host.files.settings, JSON.stringify(v.parse(settingsSchema, host)));
+
+/** Returns the list of hosts as this one last saw it. It is undefined until the host is in that list. */
+export const knownHosts = ({ files }: Host): Promise<HostList | undefined> => readJson(files.hosts, hostListSchema);
+export const rememberHosts = ({ files }: Host, list: HostList): Promise<void> => updateFile(files.hosts, JSON.stringify(list));
+
+/** Replaces a private file durably, unless it has this text. */
+export async function updateFile(path: string, text: string): Promise<void> {
+  if ((await readFile(path, 'utf8').catch(orElse(undefined))) !== text) await replacePrivateFile(path, text);
+}
+
+export function refuseRemoved({ id, cluster }: Host, list: HostList | undefined): void {
+  if (list?.hosts.some((each) => each.id === id && each.state === 'removed') === true)
+    refuse(
+      'EPERM',
+      `this host has been removed from cluster "${cluster}"`,
+      `Forget the cluster with: ostraka cluster leave ${cluster} --force`,
+    );
+}

@@ -1,0 +1,58 @@
+/** Starts and finds the processes of a host that outlive their parent: the supervisor, and etcd. Their arguments hold the host's id. */
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { readFile, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { waitForExit } from '../../admin/client/pool-status.js';
+import { resultWithin } from '../../base/async/clock.js';
+import { ignoreFailure, orElse } from '../../base/errors.js';
+import { openToAppend } from '../../base/owned-files.js';
+import { ensureFolder } from '../../pool/config/folders.js';
+import { daemonEnvironment } from '../../pool/process/launch.js';
+import { logOf, type Host } from './host.js';
+
+type Kind = 'host' | 'etcd';
+
+export const pidFile = ({ folders, cluster }: Host, kind: Kind): string => join(folders.run, `${cluster}.${kind}-pid`);
+
+/** A pid file may be older than the last boot, so the process must also have the right arguments. */
+export async function findProcess(host: Host, kind: Kind): Promise<number | undefined> {
+  const pid = Number(await readFile(pidFile(host, kind), 'utf8').catch(orElse('')));
+  const words = pid > 0 ? await readFile(`/proc/${pid}/cmdline`, 'utf8').catch(orElse('')) : '';
+  return words.includes(kind === 'host' ? `\0${host.id}\0` : `/${host.id}\0`) ? pid : undefined;
+}
+
+export async function startProcess(host: Host, kind: Kind, [program = '', ...words]: readonly string[], variables = {}): Promise<void> {
+  await ensureFolder(host.folders.state, false);
+  await ensureFolder(host.folders.run, true);
+  // etcd refuses a variable that sets the same as one of its options.
+  const inherited = Object.entries(daemonEnvironment()).filter(([name]) => !/^(ETCD_|JOURNAL_STREAM$)/.test(name));
+  const log = await openToAppend(logOf(host, kind));
+  try {
+    const env = { ...Object.fromEntries(inherited), ...variables };
+    const child = spawn(program, words, { detached: true, stdio: ['ignore', log.fd, log.fd], env });
+    child.unref();
+    await once(child, 'spawn');
+    if (kind === 'etcd') await writeFile(pidFile(host, kind), `${child.pid}\n`);
+  } finally {
+    await log.close();
+  }
+}
+
+export function signalProcess(pid: number, signal: NodeJS.Signals): void {
+  try {
+    process.kill(pid, signal);
+  } catch (thrown) {
+    ignoreFailure(thrown);
+  }
+}
+
+/** @param killAfterMs without it, the process takes the time that it needs */
+export async function stopProcess(host: Host, kind: Kind, killAfterMs?: number): Promise<void> {
+  const pid = await findProcess(host, kind);
+  if (pid === undefined) return;
+  signalProcess(pid, 'SIGTERM');
+  const exited = waitForExit(pid).then(() => true);
+  if (killAfterMs !== undefined && (await resultWithin(killAfterMs, exited)) === undefined) signalProcess(pid, 'SIGKILL');
+  await exited;
+}

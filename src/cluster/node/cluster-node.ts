@@ -1,0 +1,423 @@
+/**
+ * The process that makes a machine a node of a cluster. It follows or leads some partitions, accepts its peers, routes S3 requests, and
+ * answers on the control sockets of the partitions' pools. ../../cluster/README.md describes the design.
+ */
+import { rm } from 'node:fs/promises';
+import type { NodeParts } from './partition/node-parts.js';
+import { ControlAudit } from '../../admin/api/control-audit.js';
+import type { Origin, Service, StopProgress } from '../../admin/api/host.js';
+import { type Call, isChange } from '../../admin/api/operation.js';
+import { nodeMountpoint } from '../../admin/client/node-mount-client.js';
+import { operations } from '../../admin/operations.js';
+import { ControlClient } from '../../admin/socket/control-client.js';
+import { ControlRelay } from '../../admin/socket/control-relay.js';
+import { ControlServer } from '../../admin/socket/control-server.js';
+import { stayReachable } from '../../admin/socket/reachable.js';
+import { must } from '../../base/assert.js';
+import { systemClock, systemRandom } from '../../base/async/clock.js';
+import { repeatEvery } from '../../base/async/repeat-every.js';
+import { cipherFor } from '../../base/crypto/message-cipher.js';
+import type { PoolKeys } from '../../base/crypto/pool-keys.js';
+import { asOperatingError, ignoreFailure, isErrno, OperatingError } from '../../base/errors.js';
+import { packageVersion } from '../../base/package-root.js';
+import { Task } from '../../base/tasks/task.js';
+import type { KeyValueStore } from '../api/key-value.js';
+import { partitionName } from '../../pool/config/partition-name.js';
+import { awaitEtcd, connectEtcd } from '../etcd/connect.js';
+import { watchBuckets } from '../partitions/bucket-map.js';
+import { listenForPeers } from '../peers/peer-listener.js';
+import { Peers } from '../peers/peers.js';
+import { watchForDeadLeaders } from '../registry/dead-leaders.js';
+import { rememberFeatures, NODE_FEATURES } from '../registry/node-features.js';
+import { partitionsOf } from '../registry/registry.js';
+import { ReplicaPlacer } from '../registry/replica-placer.js';
+import { readClusterReport } from '../registry/report.js';
+import { watchCluster, type WatchedCluster } from '../registry/watch-cluster.js';
+import type { ConsoleSettings } from '../../pool/config/console-settings.js';
+import { partitionFolders, serviceSocket } from '../../pool/config/cluster-settings.js';
+import { ensureFolder, linkSocket, poolPaths, unlinkSocket, writePid } from '../../pool/config/folders.js';
+import { findDefinition, readDefinition, type PoolDefinition } from '../../pool/config/pool-definition.js';
+import type { StatusReport } from '../../admin/monitoring/api/status-report.js';
+import { AdminLog } from '../../admin/monitoring/audit/admin-log.js';
+import { closeAll, type Closing } from '../../pool/pool.js';
+import { updateDefinition } from './definitions.js';
+import { reportHalted } from './halted-report.js';
+import { NodeConsole } from './node-console.js';
+import { PartitionRole, type RoleOptions } from './partition-role.js';
+import { deletePartitionReplica, followPartition, hasPartitionReplica, type PartitionOnNode } from './partition/follow.js';
+import { partitionOf } from './partition/front.js';
+import { takeLocalLock } from './partition/local-lock.js';
+import { partitionKeys } from './partition/partition-keys.js';
+import { saveReplica } from './partition/save-replica.js';
+import { Presence } from './presence.js';
+import { Replica } from './replica.js';
+import { RouterService } from './router-service.js';
+import { Standby } from './standby.js';
+import { changeStores, type AskLeader } from './store-requests.js';
+import { SystemDisk } from './system-disk.js';
+import { RECORDS_SERVICE } from './whole/node-records.js';
+import { WholeClusterService } from './whole/whole-cluster.js';
+
+/** How often the node checks that it still belongs to the cluster, and whether the shared settings have changed. */
+const MEMBER_CHECK_MS = 500;
+/** How often it copies the partitions' lists of stores to its pool definitions. */
+const DEFINITIONS_MS = 30_000;
+/** How many replicas it loads at a time in place of their holders. The last running node would otherwise load all at once. */
+const STAND_IN_LOADS_MAX = 2;
+
+export interface NodeOptions extends Pick<NodeParts, 'folders' | 'cluster' | 'log'> {
+  /** The definition of partition 0. */
+  readonly definition: PoolDefinition;
+  readonly keys: PoolKeys | undefined;
+  /** A command waits for the start, and can report a failure. Otherwise the node keeps trying to reach etcd. */
+  readonly attended: boolean;
+  readonly progress: (text: string) => void;
+}
+
+interface Parts {
+  readonly kv: KeyValueStore;
+  readonly view: WatchedCluster;
+  readonly buckets: Awaited<ReturnType<typeof watchBuckets>>;
+  readonly relay: ControlRelay;
+  readonly router: RouterService;
+  readonly web: NodeConsole;
+  readonly whole: WholeClusterService;
+}
+
+export class ClusterNode {
+  /** Resolves when the node begins to stop. */
+  readonly closing: Promise<void>;
+  readonly stopped: Promise<void>;
+  /** After a restart request: the command that starts the next process. */
+  nextCommand: readonly string[] | undefined;
+  readonly #options: NodeOptions;
+  readonly #closers: Closing[] = [];
+  readonly #controls: ControlServer[] = [];
+  readonly #controlClosers: Closing[] = [];
+  readonly #roles: PartitionRole[] = [];
+  #parts: Parts | undefined;
+  #growth: Task | undefined;
+  #stopping = false;
+  #beginClosing: () => void = () => undefined;
+
+  constructor(options: NodeOptions) {
+    this.#options = options;
+    this.closing = new Promise((resolve) => (this.#beginClosing = resolve));
+    this.stopped = this.closing.then(() => closeAll(this.#closers));
+  }
+
+  /** The URL of the node's S3 server, if it runs. */
+  get endpoint(): string | undefined {
+    return this.#parts?.router.server?.url;
+  }
+
+  /** Describes the node in one line. */
+  get summary(): string {
+    const { cluster } = this.#options;
+    const led = this.#roles.flatMap((role, partition) => (role.serves ? [partition] : []));
+    const { view, router } = this.#parts ?? {};
+    const shared = [view?.failure, view?.halted === true ? view.whyLeaderless(0) : undefined, router?.failure, this.#growth?.failure];
+    const failures = [...shared.map((error) => error?.message), ...this.#roles.map(({ failure }) => failure)];
+    const role = led.length === 0 ? 'leads no partition' : `leads partition${led.length > 1 ? 's' : ''} ${led.join(', ')}`;
+    return [`Node ${cluster.node.name} ${role}`, ...new Set(failures.filter((text) => text !== undefined))].join('; ');
+  }
+
+  /** @throws OperatingError after closing everything that it had opened */
+  async start(): Promise<void> {
+    try {
+      await this.#open();
+    } catch (error) {
+      await this.stop().catch(ignoreFailure);
+      throw error;
+    }
+  }
+
+  /** Hands the node's partitions over, finishes its requests and leaves the cluster until the next start. */
+  stop(): Promise<void> {
+    this.#stopping = true;
+    this.#beginClosing();
+    return this.stopped;
+  }
+
+  /** Sends the pending answers and closes the control connections. */
+  async endControl(): Promise<void> {
+    await Promise.all(this.#controls.map((control) => control.close()));
+  }
+
+  async #open(): Promise<void> {
+    const { folders, cluster, keys, log } = this.#options;
+    const lock = await takeLocalLock(folders, cluster.name, 'node');
+    this.#closers.push(() => lock.close());
+    for (const { run } of [folders, partitionFolders(folders)]) await ensureFolder(run, true);
+    const kv = await connectEtcd(cluster.etcd, cluster.name, { log });
+    this.#closers.push(() => kv.close());
+    const view = await this.#reachEtcd(kv);
+    this.#closers.push(() => view.close());
+    this.#checkMembership(view);
+    const { name: self, listen } = cluster.node;
+    const socketOf = (partition: number, service: string): string | undefined =>
+      service === RECORDS_SERVICE || this.#roles[partition]?.serves === true
+        ? serviceSocket(partitionFolders(folders), this.#poolOf(partition), service)
+        : undefined;
+    const listener = await listenForPeers({
+      ...listen,
+      socketOf,
+      log,
+      clock: systemClock,
+      get secret() {
+        return view.secret;
+      },
+    });
+    this.#closers.push(() => listener.close());
+    const peers = new Peers({
+      view,
+      self,
+      socketOf,
+      get secret() {
+        return view.secret;
+      },
+    });
+    this.#closers.push(() => peers.close());
+    const buckets = await watchBuckets({ kv, masterKey: keys?.exportMaster(), log });
+    this.#closers.push(() => buckets.close());
+    const consoleSettings = (): ConsoleSettings | undefined => (this.#parts ? this.#parts.web.settings : this.#options.definition.console);
+    const router = new RouterService({ ...this.#options, kv, view, peers, buckets, consoleSettings });
+    this.#closers.push(() => router.stop());
+    await router.start();
+    if (router.failure !== undefined && this.#options.attended) throw router.failure;
+    const routes = (): boolean => !this.#stopping && router.failure === undefined;
+    const web = new NodeConsole({ ...this.#options, self, view, peers, buckets, routes });
+    this.#closers.push(() => web.stop());
+    await web.start();
+    const relay = new ControlRelay(async (partition, connection) =>
+      ControlClient.over(await peers.connect(partition, 'control', connection)),
+    );
+    const whole = new WholeClusterService({ ...this.#options, kv, view, peers });
+    this.#closers.push(() => whole.stop());
+    await whole.start();
+    this.#parts = { whole, web, kv, view, buckets, relay, router };
+    this.#closers.push(() => closeAll(this.#controlClosers));
+    await this.#takeRoles(kv, view, await packageVersion());
+    const placer = new ReplicaPlacer(kv, systemClock, self);
+    this.#closers.push(
+      watchForDeadLeaders({ kv, view, self, clock: systemClock, log }),
+      repeatEvery(systemClock, MEMBER_CHECK_MS, () => placer.update(view.failure ? undefined : view.registry).catch(ignoreFailure)),
+      repeatEvery(systemClock, MEMBER_CHECK_MS, () => rememberFeatures(kv, view.registry, self).catch(ignoreFailure)),
+      repeatEvery(systemClock, MEMBER_CHECK_MS, () => this.#stopUnlessMember(view)),
+      repeatEvery(systemClock, MEMBER_CHECK_MS, () => router.followCluster()),
+      repeatEvery(systemClock, DEFINITIONS_MS, () => this.#updateDefinitions()),
+    );
+    log('info', `node ${self} of cluster ${cluster.name} is running`);
+  }
+
+  async #reachEtcd(kv: KeyValueStore): Promise<WatchedCluster> {
+    const { attended, progress } = this.#options;
+    return awaitEtcd(() => watchCluster(kv, systemClock), attended ? undefined : progress);
+  }
+
+  /** @throws OperatingError EPERM if the node has been removed, or another machine has taken its name */
+  #checkMembership({ registry }: WatchedCluster): void {
+    const { name, node } = this.#options.cluster;
+    if (registry.nodes.get(node.name)?.id === node.id) return;
+    throw new OperatingError('EPERM', `this machine is no longer node "${node.name}" of cluster "${name}"`, {
+      hint: `Run "ostraka cluster join ${name}" to join again, or "ostraka cluster leave ${name}" to forget the cluster.`,
+    });
+  }
+
+  #stopUnlessMember(view: WatchedCluster): void {
+    try {
+      this.#checkMembership(view);
+    } catch (error) {
+      this.#options.log('warn', `stopping: ${asOperatingError(error).message}`);
+      this.stop().catch(ignoreFailure);
+    }
+  }
+
+  async #takeRoles(kv: KeyValueStore, view: WatchedCluster, version: string): Promise<void> {
+    const { cluster, keys, log } = this.#options;
+    const self = cluster.node.name;
+    const disk = new SystemDisk(this.#options.folders.state);
+    this.#closers.push(repeatEvery(systemClock, MEMBER_CHECK_MS, () => disk.check()));
+    const presence = new Presence({
+      kv,
+      name: self,
+      leaseSeconds: view.registry.config.leaseSeconds,
+      describe: () => ({
+        pid: process.pid,
+        version,
+        features: [...NODE_FEATURES],
+        endpoint: this.endpoint ?? null,
+        upToDate: this.#roles.flatMap((role, partition) => (role.upToDate ? [partition] : [])),
+        replicas: this.#roles.flatMap((role, partition) => (role.hasReplica ? [partition] : [])),
+        ...(disk.full && { full: true }),
+        ...(view.halted && { halted: this.#growth !== undefined && this.#roles.every(({ halted }) => halted) }),
+      }),
+      log,
+    });
+    this.#closers.push(() => presence.close());
+    view.ownObstacle = (partition) => presence.failure ?? this.#roles[partition]?.obstacle;
+    // A daemon that is starting should have the processors to itself.
+    const isWanted = (): boolean =>
+      !view.halted && this.#roles.some(({ follows }) => follows) && this.#roles.every(({ follows, serves }) => follows || serves);
+    const standby = new Standby({ keys, silenceMs: view.registry.config.leaseSeconds * 1000 }, isWanted);
+    this.#closers.push(() => standby.close());
+    this.#closers.push(async () => void (await Promise.all(this.#roles.map((role) => role.stop()))));
+    const mayStandIn = (): boolean => !disk.full && this.#roles.filter((role) => role.loadsAsStandIn).length < STAND_IN_LOADS_MAX;
+    const round = (): Promise<void> => this.#openPartitions({ self, kv, view, presence, standby, disk, mayStandIn, log });
+    const opening = round();
+    this.#closers.push(() => opening.catch(ignoreFailure).then(() => this.#growth?.stop()));
+    await opening;
+    this.#growth = new Task(
+      { name: 'growth', what: 'opening a new partition', effect: 'writes', everyMs: MEMBER_CHECK_MS, step: round },
+      { clock: systemClock, log },
+    );
+    this.#growth.start();
+  }
+
+  /** Gives each partition that the node does not know yet a definition, a control socket and a role. */
+  async #openPartitions(shared: Omit<RoleOptions, 'partition' | 'pool' | 'replica'>): Promise<void> {
+    const { folders, cluster, keys, log } = this.#options;
+    const { kv, view } = shared;
+    for (let partition = this.#roles.length; !this.#stopping; partition++) {
+      const pool = this.#poolOf(partition);
+      if (partition >= view.partitions) {
+        // An etcd that was rolled back may have forgotten a partition, whose replica must still be saved.
+        if (!view.halted || (await findDefinition(folders, pool))?.cluster?.name !== cluster.name) return;
+      } else if (partition === this.#controls.length) await this.#openControl(kv, partition);
+      const own = async (): Promise<PartitionOnNode> => ({
+        ...{ folders, kv, log, keys: partitionKeys(keys, partition) },
+        definition: await readDefinition(folders, pool),
+      });
+      const replica = new Replica({
+        ...{ folders, pool, log },
+        // If the folder cannot be read, the attempt to follow reports that.
+        exists: (await hasPartitionReplica(folders, await readDefinition(folders, pool)).catch(ignoreFailure)) ?? true,
+        delete: async (isUnneeded) => deletePartitionReplica(await own(), isUnneeded),
+        follow: async () => followPartition(await own()),
+        save: async (signal) => saveReplica(await own(), signal),
+      });
+      this.#roles.push(new PartitionRole({ ...shared, partition, pool, replica }));
+    }
+  }
+
+  async #openControl(kv: KeyValueStore, partition: number): Promise<void> {
+    const { folders, cluster, log } = this.#options;
+    // A further etcd that is down or empty must not keep the node from serving the other partitions.
+    const known = (await kv.logEtcds?.of(partition)) && (await findDefinition(folders, this.#poolOf(partition)));
+    const definition = known?.cluster?.name === cluster.name ? known : await updateDefinition(folders, kv, cluster, partition);
+    const paths = poolPaths(folders, definition.name);
+    await writePid(folders, definition.name);
+    const control = await ControlServer.open(paths.socket, operations, (call) => this.#handle(partition, call));
+    this.#controls.push(control);
+    await linkSocket(folders, definition).catch(ignoreFailure);
+    const stopChecks = stayReachable(control, folders, definition.name, log);
+    this.#controlClosers.push(async () => {
+      stopChecks();
+      control.stopListening();
+      await rm(paths.pid, { force: true });
+      await unlinkSocket(folders, definition);
+    });
+  }
+
+  async #updateDefinitions(): Promise<void> {
+    const { folders, cluster } = this.#options;
+    const { kv, view } = must(this.#parts, 'the node is running');
+    for (const partition of partitionsOf(view)) await updateDefinition(folders, kv, cluster, partition).catch(ignoreFailure);
+  }
+
+  #poolOf(partition: number): string {
+    return partitionName(this.#options.cluster.name, partition);
+  }
+
+  /** @param asked the partition on whose socket the request arrived */
+  async #handle(asked: number, call: Call): Promise<unknown> {
+    const { view, buckets } = must(this.#parts, 'the node is running');
+    const { operation, request } = call;
+    if (this.#stopping && operation.whileStopping !== true) throw new OperatingError('ECONNRESET', 'the node is shutting down');
+    if (operation.on === 'service') {
+      const run = (): unknown => operation.run(this.#service(asked), request, call);
+      return !isChange(call) || operation.audit?.byLeader === true ? run() : this.#audited(call, run);
+    }
+    const ask: AskLeader = (partition, work) => this.#askLeader(partition, call, work);
+    if (operation.route === 'stores') return changeStores(request, asked, view, ask).finally(() => this.#updateDefinitions());
+    return ask((await partitionOf(call, buckets)) ?? asked, (leader) => leader.forward(request));
+  }
+
+  /** @throws OperatingError the leader's error; ENOTCONN if there is no leader; ECONNRESET if the leader changed during the request */
+  async #askLeader<T>(partition: number, origin: Origin, work: (leader: ControlClient) => Promise<T>): Promise<T> {
+    const leader = await must(this.#parts, 'the node is running').relay.clientOf(partition, origin);
+    try {
+      return await work(leader);
+    } catch (error) {
+      if (!isErrno(error, 'ECONNRESET')) throw error;
+      leader.close();
+      throw new OperatingError('ECONNRESET', `the leader of partition ${partition} changed before it answered`, {
+        hint: 'The command may have taken effect. Check that, and run it again if necessary.',
+        cause: error,
+      });
+    }
+  }
+
+  #service(asked: number): Service {
+    const { kv, view, router, web, whole } = must(this.#parts, 'the node is running');
+    return {
+      status: async (origin) => ({
+        ...(await this.#withMount(asked, await this.#statusOf(asked, view, origin))),
+        daemon_pid: process.pid,
+        s3: router.report,
+        console: web.report,
+        cluster: this.#placeOf(asked, view),
+      }),
+      writers: async () => ({ mountpoint: await nodeMountpoint(this.#options.folders, this.#poolOf(asked), 'writers'), paths: [] }),
+      release: () => true,
+      restart: (command) => {
+        this.nextCommand = command;
+        return this.stop().then(() => true);
+      },
+      stop: () => this.stop().then(() => ({ stalled_disks: [], durable: true, served: true })),
+      stopProgress: () => this.#stopProgress(),
+      configureS3: (settings) => router.change(settings).then(() => router.report),
+      configureWebsites: (settings) => router.configureWebsites(settings),
+      configureConsole: (settings) => web.configure(settings).then(() => web.report),
+      login: (origin) => web.login(() => this.#askLeader(0, origin, (leader) => leader.request({ verb: 'console-login' }))),
+      clusterReport: () => readClusterReport(kv),
+      whole,
+    };
+  }
+
+  /** Records a request that the node carries out itself. The leaders record the others. */
+  #audited(call: Call, action: () => unknown): Promise<unknown> {
+    const { folders, cluster, keys, log } = this.#options;
+    const failed = ({ message }: OperatingError): void => log('warn', `the audit log cannot be written: ${message}`);
+    const cipher = cipherFor('audit', { keys, random: systemRandom });
+    return new ControlAudit(new AdminLog(poolPaths(folders, cluster.name).audit, systemClock, failed, cipher)).run(call, action);
+  }
+
+  #placeOf(partition: number, view: WatchedCluster): StatusReport['cluster'] {
+    const { name, node } = this.#options.cluster;
+    return { name, partition, partitions: view.partitions, node: node.name, leader: view.leaderOf(partition)?.name ?? null };
+  }
+
+  /** A halted cluster has no leader to ask. */
+  async #statusOf(partition: number, view: WatchedCluster, origin: Origin): Promise<StatusReport> {
+    try {
+      return await this.#askLeader(partition, origin, (leader) => leader.request({ verb: 'status' }));
+    } catch (error) {
+      const { folders } = this.#options;
+      const { rollback } = view.registry;
+      if (rollback === undefined) throw error;
+      return reportHalted(folders, await readDefinition(folders, this.#poolOf(partition)), rollback);
+    }
+  }
+
+  /** Adds this node's mount of the partition to the leader's status. */
+  async #withMount(partition: number, report: StatusReport): Promise<StatusReport> {
+    const mountpoint = await nodeMountpoint(this.#options.folders, this.#poolOf(partition), 'status');
+    return mountpoint === null ? report : { ...report, mountpoint, state: report.state === 'read-only' ? 'read-only' : 'mounted' };
+  }
+
+  #stopProgress(): StopProgress {
+    const step = this.#stopping ? 'closing' : 'serving';
+    return { step, dirty_bytes: 0, unsynced_bytes: 0, changes: 0, late_disks: [], opened_for: 'serving' };
+  }
+}

@@ -1,0 +1,62 @@
+/** What `ostraka cluster etcd` does. It also works on a first etcd that has lost the cluster, to prepare a recovery. */
+import { must } from '../../../base/assert.js';
+import { refuse } from '../../../base/errors.js';
+import { prefixEnd, type KeyValueStore } from '../../api/key-value.js';
+import { CONFIG_KEY, FENCES_PREFIX } from '../../api/keys.js';
+import type { Leadership } from '../../api/leadership.js';
+import { LOG_ETCDS_MAX, logEtcdOf } from '../../api/log-etcds.js';
+import { changeLogEtcds, namedLogEtcd } from '../../registry/log-etcds.js';
+import { findRegistry } from '../../registry/registry.js';
+import { tryEtcd } from './etcd-trial.js';
+
+export interface WantedEtcd {
+  readonly name: string;
+  readonly endpoints: readonly string[];
+  /** It replaces one whose data is lost. */
+  readonly lost: boolean;
+}
+
+function unguarded(kv: KeyValueStore): Leadership['transact'] {
+  return (operations, conditions = []) => kv.transact(conditions, operations);
+}
+
+/**
+ * Adds an etcd for logs, or changes its members, and returns warnings.
+ * @throws OperatingError EINVAL if the members belong to the wrong etcd; the errors of `tryEtcd`
+ */
+export async function setLogEtcd(kv: KeyValueStore, { name, endpoints, lost }: WantedEtcd): Promise<string[]> {
+  const published = (await findRegistry(kv))?.config.partitions ?? 0;
+  const client = must(kv.logEtcds, 'it is the client of a cluster').connect(endpoints);
+  try {
+    const { values } = await client.transact([], [{ get: CONFIG_KEY }, { get: FENCES_PREFIX, end: prefixEnd(FENCES_PREFIX) }]);
+    const [configs = [], fences = []] = values;
+    const held = fences.map(({ key }) => Number(key.slice(FENCES_PREFIX.length)));
+    if (configs.length > 0 && held.length === 0 && !lost)
+      refuse('EINVAL', 'these members belong to the first etcd of a cluster of this name');
+    const warnings = await tryEtcd(client);
+    await changeLogEtcds(unguarded(kv), (records) => {
+      const known = records.find((each) => each.name === name);
+      if (known === undefined && records.length >= LOG_ETCDS_MAX) refuse('ENOSPC', `a cluster has at most ${LOG_ETCDS_MAX} further etcds`);
+      const lacking = known?.partitions.find((each) => each < published && !held.includes(each));
+      if (lacking !== undefined && !lost)
+        refuse('EINVAL', `these members lack the log of partition ${lacking}`, `If etcd "${name}" is lost for good, add --lost.`);
+      // A recovery can use the logs of partitions that the first etcd has forgotten.
+      const forgotten = held.filter((each) => each >= published && logEtcdOf(records, each) === undefined);
+      const record = { ...known, name, endpoints: [...endpoints], partitions: [...(known?.partitions ?? []), ...forgotten] };
+      return known === undefined ? [...records, record] : records.map((each) => (each === known ? record : each));
+    });
+    return warnings;
+  } finally {
+    client.close();
+  }
+}
+
+/** @throws OperatingError EBUSY if a partition of the cluster has its log there, or is being created there */
+export async function removeLogEtcd(kv: KeyValueStore, name: string): Promise<void> {
+  const exists = (await findRegistry(kv)) !== undefined;
+  await changeLogEtcds(unguarded(kv), (records) => {
+    const [used] = namedLogEtcd(records, name).partitions;
+    if (used !== undefined && exists) refuse('EBUSY', `etcd "${name}" holds the log of partition ${used}`);
+    return records.filter((each) => each.name !== name);
+  });
+}

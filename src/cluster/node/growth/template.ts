@@ -1,0 +1,95 @@
+/** What a new partition copies from partition 0: the settings, the storage classes, the quotas of owners, the targets, and the backups of the whole cluster. */
+import { Buffer } from 'node:buffer';
+import { type Backup, Definitions } from '../../../copies/backup/definitions.js';
+import { partAddress } from '../../../copies/backup/transfer/part-address.js';
+import { systemClock } from '../../../base/async/clock.js';
+import type { DiskNumber } from '../../../base/data/ids.js';
+import type { Templates } from '../../partitions/new-partition.js';
+import { defaultSettings, type StoredSettings } from '../../../pool/config/settings.js';
+import type { TargetRow } from '../../../metadata/index/schema/outbox-rows.js';
+import type { OwnerId } from '../../../metadata/index/schema/quota-row.js';
+import { settingsRevisionKey } from '../../../metadata/index/schema/pool-rows.js';
+import type { ClassDefinition } from '../../../engine/rewriting/classes/pool-classes.js';
+import { scheduleKey } from '../../../pool/jobs/snapshot-scheduler.js';
+import type { Pool } from '../../../pool/pool.js';
+import type { SharedWithLeader } from '../partition/shared-settings.js';
+
+interface Template {
+  readonly settings: StoredSettings;
+  readonly groups: ReadonlyMap<DiskNumber, string>;
+  readonly classes: readonly ClassDefinition[];
+  readonly quotas: ReadonlyMap<OwnerId, { readonly bytesMax: number | null; readonly inodesMax: number | null }>;
+  /** Their field `access` is not sealed, because each partition has its own key. */
+  readonly targets: readonly TargetRow[];
+  /** An earlier release sends neither of these. The schedule is as its row has it. */
+  readonly backups?: readonly Backup[];
+  readonly schedule?: Uint8Array | undefined;
+}
+
+async function read({ index, namespace, settingsStore, secrets, diskSet }: Pool, withSchedule: boolean): Promise<Template> {
+  // This entry changes nothing. It lets partition 0 notice an etcd that goes back to before the new partition, even if it is idle (I14).
+  await index.transact(async (tx) => {
+    const value = await tx.get(settingsRevisionKey());
+    if (value === undefined) tx.delete(settingsRevisionKey());
+    else tx.put(settingsRevisionKey(), value);
+  });
+  const quotas = [...namespace.metadataStore.ownerQuotas.rows];
+  const { defined } = namespace.classes;
+  return {
+    // A new pool would delete idle uploads, which a cluster from an earlier release keeps.
+    settings: { uploadExpiryDays: defaultSettings.uploadExpiryDays, ...settingsStore.stored },
+    groups: new Map(diskSet.membership.members.map(({ number }) => [number, defined.groupOf(number)])),
+    classes: defined.areUsed ? defined.all() : [],
+    quotas: new Map(quotas.map(([owner, { bytesMax = null, inodesMax = null }]) => [owner, { bytesMax, inodesMax }])),
+    targets: namespace.outbox.targets().map(({ name, kind, address, destination, buckets, backlogMax, generation, access }) => ({
+      ...{ name, kind, address, destination, buckets, backlogMax, generation },
+      ...{ access: secrets.open(access), dropped: 0, failed: 0 },
+    })),
+    backups: (await new Definitions(index, secrets).all()).filter(
+      ({ whole, target }) => whole !== undefined && target.sealed === undefined,
+    ),
+    schedule: withSchedule ? await index.get(scheduleKey()) : undefined,
+  };
+}
+
+async function apply(
+  pool: Pool,
+  partition: number,
+  { settings, groups, classes, quotas, targets, backups = [], schedule }: Template,
+): Promise<void> {
+  const { namespace, secrets, diskSet, index } = pool;
+  await pool.changeSettings(settings);
+  for (const { number } of diskSet.membership.members) await namespace.classes.setGroup([number], groups.get(number) ?? '');
+  for (const definition of classes) await namespace.classes.define(definition);
+  for (const [owner, limits] of quotas) await namespace.ownerQuotas.set(owner, limits);
+  for (const target of targets) {
+    const access = await secrets.seal(target.access);
+    await namespace.outbox.delivery.define(target.name, () => ({ ...target, access }));
+  }
+  for (const {
+    name,
+    target,
+    whole = '',
+    path,
+    everySeconds,
+    keep,
+    limit,
+    accounts,
+    expiresOthers,
+    parityPercent,
+    verifySeconds,
+  } of backups)
+    await new Definitions(index, secrets).put({
+      ...{ name, whole, path, everySeconds, keep, limit, accounts, expiresOthers, parityPercent, verifySeconds },
+      ...{ target: { ...target, address: partAddress(whole, partition) }, createdSeconds: systemClock.now().seconds, snapshots: [] },
+    });
+  if (schedule !== undefined) await index.transact((tx) => tx.put(scheduleKey(), Buffer.from(schedule)));
+  await index.durable();
+}
+
+export function templatesOf(
+  pool: Pool,
+  { partition, shared }: { readonly partition: number; readonly shared: SharedWithLeader | undefined },
+): Templates {
+  return { read: () => read(pool, shared?.scope() === 'all'), apply: (template) => apply(pool, partition, template as Template) };
+}

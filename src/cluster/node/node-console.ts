@@ -1,0 +1,66 @@
+/**
+ * Runs a node's listener for the console. It answers /healthz and /metrics for this node, and forwards all else to the leader of partition
+ * 0, which has the accounts and the sessions. The listener's code is loaded only if the console is enabled.
+ */
+import type { LoginReport } from '../../admin/api/host.js';
+import { systemClock, systemRandom } from '../../base/async/clock.js';
+import { NO_LEADER_MS } from '../peers/limits.js';
+import type { Peers } from '../peers/peers.js';
+import { partitionsOf } from '../registry/registry.js';
+import type { WatchedCluster } from '../registry/watch-cluster.js';
+import { startRouter, type RouterOptions } from '../routing/router.js';
+import type { ConsoleSettings } from '../../pool/config/console-settings.js';
+import type { S3Server } from '../../frontend/s3/api/server.js';
+import { type ConsoleRunnerOptions, ConsoleRunner, hostNamesOf } from '../../admin/servers/console-runner.js';
+
+export interface NodeConsoleOptions extends ConsoleRunnerOptions, Pick<RouterOptions, 'buckets'> {
+  readonly self: string;
+  readonly view: WatchedCluster;
+  readonly peers: Peers;
+  /** Returns false if the node is stopping, or its S3 router has failed. */
+  readonly routes: () => boolean;
+}
+
+export class NodeConsole extends ConsoleRunner<S3Server> {
+  readonly #options: NodeConsoleOptions;
+  /** When a health check first found that no partition has a leader. */
+  #leaderlessMs: number | undefined;
+
+  constructor(options: NodeConsoleOptions) {
+    super(options, (settings) => this.#listen(settings));
+    this.#options = options;
+  }
+
+  /** @param create asks the leader for a link @throws OperatingError ENOTCONN */
+  login(create: () => Promise<LoginReport>): Promise<LoginReport> {
+    return this.link(() => create().then(({ url, expires_at }) => ({ secret: url.replace(/^.*#login=/, ''), expiresSeconds: expires_at })));
+  }
+
+  /** A partition without a leader affects all nodes alike, so a load balancer should keep using them for the other partitions. */
+  #isServing(): boolean {
+    const { view, routes } = this.#options;
+    const nowMs = systemClock.monotonicMs();
+    const isLed = partitionsOf(view).some((partition) => view.leaderOf(partition) !== undefined);
+    this.#leaderlessMs = isLed ? undefined : (this.#leaderlessMs ?? nowMs);
+    return routes() && view.failure === undefined && nowMs - (this.#leaderlessMs ?? nowMs) < NO_LEADER_MS;
+  }
+
+  async #listen(settings: ConsoleSettings): Promise<S3Server> {
+    const { peers, buckets, log, definition, self, view } = this.#options;
+    const [{ HTTP_LIMITS }, { screenRequest }, { NodeMetrics }] = await Promise.all([
+      import('../../frontend/console/api/limits.js'),
+      import('../../frontend/console/screen.js'),
+      import('./node-metrics.js'),
+    ]);
+    const metrics = new NodeMetrics({ name: definition.name, self, view, peers });
+    const backend = {
+      metrics: () => metrics.render(),
+      isServing: () => Promise.resolve(this.#isServing()),
+      metricsTokenSha256: () => this.settings?.metricsTokenSha256,
+    };
+    const names = [settings.host, ...hostNamesOf(settings)];
+    const { host, port, tls, trustedProxies } = settings;
+    const environment = { peers, buckets, limits: HTTP_LIMITS, clock: systemClock, random: systemRandom, log };
+    return startRouter({ host, port, tls, trustedProxies, ...environment, console: (request) => screenRequest(request, names, backend) });
+  }
+}

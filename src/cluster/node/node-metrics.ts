@@ -1,0 +1,75 @@
+/** Renders the metrics of a node: its view of the cluster, and the metrics of the partitions that it leads. */
+import { ControlClient } from '../../admin/socket/control-client.js';
+import { orElse } from '../../base/errors.js';
+import type { Peers } from '../peers/peers.js';
+import { partitionsOf } from '../registry/registry.js';
+import type { WatchedCluster } from '../registry/watch-cluster.js';
+import { STATUS_WAIT_MS } from '../../admin/monitoring/metrics/limits.js';
+import { Scrape, type Series } from '../../admin/monitoring/metrics/scrape.js';
+
+export interface NodeMetricsSources {
+  readonly name: string;
+  readonly self: string;
+  readonly view: WatchedCluster;
+  readonly peers: Peers;
+}
+
+type Rendered = Awaited<ReturnType<Scrape['render']>>;
+
+/** Joins several scrapes. Prometheus wants all series of a metric together, after one description. */
+function join(texts: readonly string[]): string {
+  const families = new Map<string, string[]>();
+  for (const family of texts.flatMap((text) => text.trim().split('\n\n'))) {
+    const [help = '', type = '', ...series] = family.split('\n');
+    if (type !== '') families.set(type, [...(families.get(type) ?? [help, type]), ...series]);
+  }
+  return [...families.values()].map((lines) => `${lines.join('\n')}\n`).join('\n');
+}
+
+export class NodeMetrics {
+  #rendering: Promise<Rendered> | undefined;
+
+  constructor(private readonly sources: NodeMetricsSources) {}
+
+  /** Scrapes at the same time share one result. */
+  render(): Promise<Rendered> {
+    return (this.#rendering ??= this.#render().finally(() => (this.#rendering = undefined)));
+  }
+
+  async #render(): Promise<Rendered> {
+    const { name, self, view } = this.sources;
+    const { nodes, alive } = view.registry;
+    const partitions = partitionsOf(view);
+    const leads = (partition: number): boolean => view.leaderOf(partition)?.name === self;
+    const perPartition = (value: (partition: number) => boolean): Series[] =>
+      partitions.map((partition) => [{ partition }, value(partition)]);
+    const scrape = new Scrape(name);
+    scrape.gauge('cluster_etcd_reachable', 'Whether this node reaches a majority of etcd.', view.failure === undefined);
+    // Without etcd, the node knows only what was true earlier (I8).
+    if (view.failure === undefined) {
+      const online = [...nodes].map(([node, { zone }]): Series => [{ node, zone: zone ?? '' }, alive.has(node)]);
+      scrape.gauge('cluster_node_online', 'Whether a node holds its lease.', online);
+      scrape.gauge(
+        'cluster_partition_served',
+        'Whether a partition has a leader that serves it.',
+        perPartition((each) => view.leaderOf(each) !== undefined),
+      );
+      scrape.gauge('cluster_partition_leader', 'Whether this node leads a partition.', perPartition(leads));
+    }
+    const own = await scrape.render();
+    const led = await Promise.all(partitions.filter(leads).map((partition) => this.#ofPartition(partition).catch(orElse(''))));
+    return { ...own, text: join([own.text, ...led]) };
+  }
+
+  async #ofPartition(partition: number): Promise<string> {
+    const { peers } = this.sources;
+    const client = ControlClient.over(await peers.attempt(partition, 'control'));
+    const cancel = peers.clock.after(2 * STATUS_WAIT_MS, () => client.close());
+    try {
+      return await client.request({ verb: 'metrics' });
+    } finally {
+      cancel();
+      client.close();
+    }
+  }
+}

@@ -1,0 +1,184 @@
+/**
+ * The mount of a partition on a node. It has a process of its own, which forwards every request to the leader (../../cluster/files/). It
+ * therefore stays in place when the leader changes or the node restarts, and it needs no key.
+ */
+import * as v from 'valibot';
+import type { NodeParts } from './partition/node-parts.js';
+import { declaring, type OperationOn } from '../../admin/api/operation.js';
+import { OperationTable } from '../../admin/api/table.js';
+import { mountSocket } from '../../admin/client/node-mount-client.js';
+import { ControlServer } from '../../admin/socket/control-server.js';
+import { systemClock } from '../../base/async/clock.js';
+import { text, flag, count } from '../../base/data/schemas.js';
+import { ignoreFailure, isErrno, OperatingError, orElse } from '../../base/errors.js';
+import { retry, steady } from '../../base/tasks/backoff.js';
+import { connectEtcd } from '../etcd/connect.js';
+import { LeaderLink } from '../files/leader-link.js';
+import { FILES_SERVICE } from '../files/protocol.js';
+import { RemoteNamespace } from '../files/remote-namespace.js';
+import { Peers } from '../peers/peers.js';
+import { watchCluster, type WatchedCluster } from '../registry/watch-cluster.js';
+import { partitionFolders, serviceSocket } from '../../pool/config/cluster-settings.js';
+import { ensureFolder } from '../../pool/config/folders.js';
+import type { MountOptions } from '../../pool/config/mount-options.js';
+import { mountFuse, type FuseMount } from '../../frontend/fuse/mount.js';
+import { cleanStaleMount } from '../../frontend/fuse/stale-mount.js';
+import { closeAll, type Closing } from '../../pool/pool.js';
+import { LAZY_LIMIT_MS } from '../../pool/process/limits.js';
+import { takeLocalLock } from './partition/local-lock.js';
+
+/** The wait between attempts to reach etcd and a leader, when no command waits for the mount. */
+const RETRY_MS = 1000;
+
+export interface NodeMountOptions extends Pick<NodeParts, 'folders' | 'cluster' | 'log'> {
+  readonly pool: string;
+  readonly mountpoint: string;
+  readonly mountOptions: MountOptions;
+  /** A command waits for the mount, and can report a failure. */
+  readonly attended: boolean;
+}
+
+const mountOperation = declaring<NodeMount, object>({});
+const place = { access: 'token', changes: false, request: {}, answer: v.object({ mountpoint: v.nullable(text) }) } as const;
+
+/** The process answers three of a daemon's operations, with the fields that concern a mount. Only its socket serves them. */
+const MOUNT_OPERATIONS = new OperationTable<OperationOn<NodeMount>>([
+  mountOperation({
+    name: 'status',
+    summary: 'Say where the mount is',
+    ...place,
+    run: async (mount) => ({ mountpoint: await mount.place() }),
+  }),
+  mountOperation({
+    name: 'writers',
+    summary: 'Write dirty pages back',
+    ...place,
+    run: (mount) => mount.writeBack().then(() => ({ mountpoint: null })),
+  }),
+  mountOperation({
+    name: 'stop',
+    summary: 'Unmount',
+    access: 'named',
+    changes: true,
+    request: { lazy: flag },
+    answer: v.object({ pid: count }),
+    run: (mount, { lazy }) => mount.stop(lazy).then(() => ({ pid: process.pid })),
+  }),
+]);
+
+export class NodeMount {
+  /** Why the mount refused changes when it was made, unless the operator asked for that. */
+  readOnlyReason: string | undefined;
+  readonly #options: NodeMountOptions;
+  readonly #closers: Closing[] = [];
+  #open: { readonly mount: FuseMount; readonly namespace: RemoteNamespace } | undefined;
+  #stopping: Promise<void> | undefined;
+
+  constructor(options: NodeMountOptions) {
+    this.#options = options;
+  }
+
+  /** Mounts the partition. `ended` resolves after any unmount, when everything is closed. @throws OperatingError */
+  async start(): Promise<{ readonly ended: Promise<void> }> {
+    try {
+      const { closed } = await this.#mount();
+      return { ended: closed.then(() => this.#stopping?.catch(ignoreFailure)).then(() => closeAll(this.#closers)) };
+    } catch (error) {
+      await closeAll(this.#closers).catch(ignoreFailure);
+      throw error;
+    }
+  }
+
+  /** @throws OperatingError EBUSY if the mount is in use and `lazy` is false */
+  async stop(lazy: boolean): Promise<void> {
+    if (lazy) await this.#stopping?.catch(ignoreFailure);
+    await (this.#stopping ??= this.#unmount(lazy).finally(() => (this.#stopping = undefined)));
+  }
+
+  async #mount(): Promise<FuseMount> {
+    const { folders, pool, cluster, mountpoint, mountOptions, log } = this.#options;
+    const { binding, readOnly, allowOther, noExec, noAtime, setId, devices, idMap, salvage } = mountOptions;
+    if (binding !== 'channel' || salvage)
+      throw new OperatingError('EINVAL', `a partition of a cluster cannot be mounted with ${salvage ? 'salvage' : `binding=${binding}`}`);
+    const lock = await takeLocalLock(folders, pool, 'mount').catch((error: unknown) => {
+      if (!isErrno(error, 'EBUSY')) throw error;
+      throw new OperatingError('EBUSY', `pool "${pool}" is already mounted on this node`, { hint: `Run "ostraka unmount ${pool}" first.` });
+    });
+    this.#closers.push(() => lock.close());
+    const kv = await connectEtcd(cluster.etcd, cluster.name, { log });
+    this.#closers.push(() => kv.close());
+    const view = await this.#patiently(() => watchCluster(kv, systemClock));
+    this.#closers.push(() => view.close());
+    const peers = this.#peersOf(view);
+    const namespace = new RemoteNamespace(
+      new LeaderLink({ peers, partition: cluster.partition, node: cluster.node.name, readOnly, setId, devices }),
+    );
+    this.#closers.push(() => peers.close());
+    // This fails sooner than a call of the mount would, and says why.
+    await this.#patiently(async () => (await peers.connect(cluster.partition, FILES_SERVICE)).destroy());
+    if (!(await this.#patiently(() => namespace.isWritable())) && !readOnly)
+      this.readOnlyReason = `node "${view.leaderOf(cluster.partition)?.name ?? '?'}" leads it; the mount accepts changes whenever this node does`;
+    await cleanStaleMount(mountpoint).catch(orElse(0));
+    const describe = namespace.describe.bind(namespace);
+    await ensureFolder(folders.run, true);
+    const control = await ControlServer.open(mountSocket(folders, pool), MOUNT_OPERATIONS, (call) =>
+      call.operation.run(this, call.request, call),
+    );
+    this.#closers.push(() => control.close());
+    const flags = { readOnly, noExec, noAtime, setId, devices, idMap, ...(allowOther !== undefined && { allowOther }) };
+    // Every request waits for the network, so polling for the next one would only take time from the leader.
+    const mount = await mountFuse({ ...flags, mountpoint, namespace, describe, source: pool, uncached: true, spinMicroseconds: 0, log });
+    this.#open = { mount, namespace };
+    log('info', 'mounted', { mountpoint: mount.mountpoint });
+    return mount;
+  }
+
+  /** A mount on a machine that has left the cluster does not adopt the cluster's next secret. */
+  #peersOf(view: WatchedCluster): Peers {
+    const { folders, pool, cluster } = this.#options;
+    const isMember = (): boolean => view.registry.nodes.get(cluster.node.name)?.id === cluster.node.id;
+    if (!isMember()) throw new OperatingError('EPERM', `this machine is no longer a node of cluster "${cluster.name}"`);
+    let secret = view.secret;
+    return new Peers({
+      view,
+      self: cluster.node.name,
+      socketOf: (_, service) => serviceSocket(partitionFolders(folders), pool, service),
+      get secret() {
+        if (isMember()) secret = view.secret;
+        return secret;
+      },
+    });
+  }
+
+  #patiently<T>(attempt: () => Promise<T>): Promise<T> {
+    const mayPass = (error: unknown): boolean => !this.#options.attended && (isErrno(error, 'ENOTCONN') || isErrno(error, 'EIO'));
+    return retry(systemClock, steady(RETRY_MS), attempt, mayPass);
+  }
+
+  async place(): Promise<string | null> {
+    return (await this.#open?.mount.place()) ?? null;
+  }
+
+  /** Only pages that programs have changed through a mapping can be dirty. */
+  async writeBack(): Promise<void> {
+    for (const ino of this.#open?.namespace.writers() ?? []) this.#open?.mount.forget(ino);
+    await this.#open?.mount.forgotten();
+  }
+
+  async #unmount(lazy: boolean): Promise<void> {
+    if (this.#open === undefined) throw new OperatingError('EBUSY', 'the mount is starting', { hint: 'Try again in a moment.' });
+    const { mount, namespace } = this.#open;
+    try {
+      return await mount.unmount();
+    } catch (error) {
+      if (!lazy || !isErrno(error, 'EBUSY')) throw error;
+    }
+    const within = (work: Promise<void>): Promise<unknown> => Promise.race([work, systemClock.sleep(LAZY_LIMIT_MS).then(() => 'late')]);
+    if ((await within(mount.unmount({ lazy: true }))) !== 'late') return;
+    await within(this.writeBack());
+    this.#options.log('warn', 'files are still open, so the FUSE connection is aborted', { mountpoint: mount.mountpoint });
+    mount.abort();
+    await namespace.close();
+    await mount.closed;
+  }
+}

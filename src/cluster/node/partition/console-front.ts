@@ -1,0 +1,70 @@
+/** Sends a request of the console to another partition: a user's with that user's signature, and the operator's as it is. */
+import { Buffer } from 'node:buffer';
+import { systemClock } from '../../../base/async/clock.js';
+import type { Peers } from '../../peers/peers.js';
+import type { ConnectionPool } from '../../routing/connection-pool.js';
+import { Forwarding, type StreamedBody } from '../../routing/forwarding.js';
+import type { S3Response } from '../../../frontend/s3/api/exchange.js';
+import type { SiteRequest } from '../../../frontend/s3/api/site.js';
+import { signHeaders, type Signing } from '../../../frontend/s3/auth/presign.js';
+import type { RequestUri } from '../../../frontend/s3/protocol/request-uri.js';
+
+/** These are the console's credentials, describe the browser's connection, or are replaced. */
+const NOT_FORWARDED =
+  /^(cookie|x-console-.*|authorization|connection|expect|transfer-encoding|content-length|x-amz-(date|content-sha256))$/;
+
+export interface UserRequest {
+  readonly request: SiteRequest;
+  readonly target: RequestUri;
+  readonly signing: Omit<Signing, 'startSeconds'>;
+}
+
+
+type Sent = Pick<SiteRequest, 'url' | 'headers'>;
+
+function forwardingOf(peers: Peers, pool: ConnectionPool, partition: number, request: SiteRequest, { url, headers }: Sent): Forwarding {
+  const { method, client, bodyBytes } = request;
+  const chunked = bodyBytes === Infinity;
+  const rawHeaders = [...headers, chunked ? ['transfer-encoding', 'chunked'] : ['content-length', String(bodyBytes)]].flat();
+  const streamed: StreamedBody = { chunked, next: () => request.next(), free: () => undefined, interrupt: () => request.interrupt() };
+  const body = bodyBytes === 0 ? Buffer.alloc(0) : streamed;
+  const parts = { method, url, rawHeaders, body, envelope: { client }, partition: () => partition, signed: () => undefined };
+  return new Forwarding(peers, pool, parts);
+}
+
+/** @throws S3Error */
+export async function forwardForOperator(
+  peers: Peers,
+  pool: ConnectionPool,
+  partition: number,
+  request: SiteRequest,
+  headers: Sent['headers'],
+): Promise<S3Response> {
+  const forwarding = forwardingOf(peers, pool, partition, request, { url: request.url, headers: new Map(headers).set('host', 'console') });
+  try {
+    return { ...(await forwarding.send()), close: async () => forwarding.close() };
+  } catch (error) {
+    forwarding.close();
+    throw error;
+  }
+}
+
+/** @throws S3Error */
+export async function forwardForUser(peers: Peers, pool: ConnectionPool, partition: number, wanted: UserRequest): Promise<S3Response> {
+  const { request, target, signing } = wanted;
+  // A name in the Host header could be taken for a bucket.
+  const given = new Map([...request.headers].filter(([name]) => !NOT_FORWARDED.test(name))).set('host', 'console');
+  const signed = signHeaders(request.method, target, given, { ...signing, startSeconds: systemClock.now().seconds });
+  const forwarding = forwardingOf(peers, pool, partition, request, signed);
+  const close = async (): Promise<void> => forwarding.close();
+  try {
+    const { status = 200, headers: answered = {}, content } = await forwarding.send();
+    if (content === undefined || (status < 300 && 'accept-ranges' in answered)) return { status, headers: answered, content, close };
+    const pieces: Uint8Array[] = [];
+    for await (const piece of content) pieces.push(piece);
+    return { status, headers: answered, xml: Buffer.concat(pieces).toString(), close };
+  } catch (error) {
+    forwarding.close();
+    throw error;
+  }
+}

@@ -1,0 +1,404 @@
+/**
+ * Connects the daemon of one partition with the rest of its cluster. It serves S3 to the routers and answers the other partitions, keeps
+ * the bucket map and the accounts in step, and completes the control requests that concern more than this partition.
+ */
+import type { NodeParts } from './node-parts.js';
+import type { RestOfCluster } from '../../../admin/api/host.js';
+import type { AnyRequest, Asked } from '../../../admin/api/operation.js';
+import { ControlClient } from '../../../admin/socket/control-client.js';
+import { ControlRelay } from '../../../admin/socket/control-relay.js';
+import { must } from '../../../base/assert.js';
+import { systemClock, type Cancel } from '../../../base/async/clock.js';
+import { repeatEvery } from '../../../base/async/repeat-every.js';
+import { Semaphore } from '../../../base/async/semaphore.js';
+import { ignoreFailure, OperatingError, orElse, refuse } from '../../../base/errors.js';
+import type { Leadership } from '../../api/leadership.js';
+import { partitionName } from '../../../pool/config/partition-name.js';
+import type { FileServer } from '../../files/file-server.js';
+import { FILES_SERVICE } from '../../files/protocol.js';
+import { BucketClaims } from '../../partitions/bucket-claims.js';
+import { BucketMap } from '../../partitions/bucket-map.js';
+import { CALL_SERVICE, Caller, serveCalls, type CallServer } from '../../partitions/calls.js';
+import { ACCOUNTS_POLL_MS, COPIES_MAX, HANDOVER_DELAY_MS, HANDOVER_POLL_MS, SLOW_WRITE_MS } from '../../partitions/limits.js';
+import { introduceIfNew, type Templates } from '../../partitions/new-partition.js';
+import { remoteSource, sourceMethods, type SourceMethods } from '../../partitions/remote-source.js';
+import { CopiedAccounts, OwnedAccounts, type AccountsCopy } from '../../partitions/shared-accounts.js';
+import { followUsage, ownUsage, type PartitionUsage } from '../../partitions/shared-usage.js';
+import { AccountNotices } from '../../registry/account-notices.js';
+import { partitionsOf } from '../../registry/registry.js';
+import { ConnectionPool } from '../../routing/connection-pool.js';
+import { formatListen, type Listening } from '../../../pool/config/s3-settings.js';
+import type { Signer } from '../../../frontend/console/api/server.js';
+import type { S3Response } from '../../../frontend/s3/api/exchange.js';
+import { Misdirected, type BucketSummary, type OtherPartitions, type PartitionServing } from '../../../frontend/s3/api/partition.js';
+import type { S3Server, S3ServerOptions } from '../../../frontend/s3/api/server.js';
+import type { SiteRequest } from '../../../frontend/s3/api/site.js';
+import { S3Error } from '../../../frontend/s3/protocol/errors.js';
+import { createsBucket, type RequestUri } from '../../../frontend/s3/protocol/request-uri.js';
+import type { Bucket, ObjectStore } from '../../../engine/namespace/api/object-store.js';
+import type { MovedBuckets } from '../../../engine/namespace/api/snapshots.js';
+import type { PoolObjects } from '../../../engine/objects/pool-objects.js';
+import { forwardForOperator, forwardForUser } from './console-front.js';
+import { defineEverywhere } from './definition-requests.js';
+import { serveMounts, type MountedParts } from './mount-service.js';
+import type { SharedWithLeader } from './shared-settings.js';
+import { serveLoans, type LoanServiceOptions } from '../../loans/loan-service.js';
+import type { BucketRanges } from '../../ranges/bucket-ranges.js';
+import { RangeService, type RangeServiceOptions } from '../../ranges/range-service.js';
+import { backupScopes } from '../../../copies/backup/definitions.js';
+import type { SiteCluster } from '../../../copies/backup/site.js';
+import { readPartition } from './read-partition.js';
+import { LenderStores } from './lender-stores.js';
+import { OPERATOR_SERVICE } from '../../../admin/servers/console-runner.js';
+
+export interface PartitionFrontOptions extends Pick<NodeParts, 'kv' | 'peers' | 'log'> {
+  /** The name of the cluster. */
+  readonly cluster: string;
+  readonly leadership: Leadership;
+  /** The master key of partition 0, if the cluster is encrypted. */
+  readonly masterKey?: Uint8Array | undefined;
+  /** Returns the path of the Unix socket on which this daemon offers a service. */
+  readonly socketOf: (service: string) => string;
+  /** The URL of this node's router. By default it is made from the S3 settings. */
+  readonly publicUrl?: string | undefined;
+  /** Returns the node's control socket for a partition. */
+  readonly nodeSocket: (partition: number) => string;
+  readonly shared?: SharedWithLeader;
+  readonly refusal?: PartitionServing['refusal'];
+}
+
+/** The open partition. */
+interface Parts {
+  readonly store: PoolObjects;
+  readonly templates?: Templates;
+  /** Resolves when all that was committed is durable. */
+  readonly durable: () => Promise<void>;
+  /** Answers a control request from this partition alone. */
+  readonly control: (request: AnyRequest) => Promise<unknown>;
+}
+
+/** What the leaders ask each other. */
+interface Methods extends SourceMethods {
+  accounts(nothing: undefined): Promise<AccountsCopy>;
+  partitions(nothing: undefined): Promise<number>;
+  template(nothing: undefined): Promise<unknown>;
+  buckets(nothing: undefined): Promise<BucketSummary[]>;
+  openConsole(nothing: undefined): Promise<void>;
+  bucket(name: string): Promise<Bucket | undefined>;
+  control(request: AnyRequest): Promise<unknown>;
+  usage(nothing: undefined): Promise<PartitionUsage>;
+}
+
+/** Returns undefined if the partition that was asked is the right one, or can find that itself. @throws OperatingError */
+export async function partitionOf({ operation: { route }, request }: Asked, map: Pick<BucketMap, 'lookUp'>): Promise<number | undefined> {
+  if (route === 'accounts') return 0;
+  const bucket = typeof route === 'object' && 'bucket' in route ? route.bucket(request) : undefined;
+  return bucket === undefined ? undefined : map.lookUp(bucket);
+}
+
+export class PartitionFront implements RestOfCluster, SiteCluster {
+  readonly partition: number;
+  /** It carries the requests of the console's operator and of the HTTP API, which go to the node as those of a command do. */
+  readonly node: ControlRelay;
+  readonly shared: SharedWithLeader | undefined;
+  /** The daemon sets this. It starts the service for the operator's files, whose code most leaders never need. */
+  openConsole: (() => Promise<void>) | undefined;
+  readonly #operatorConnections: ConnectionPool;
+  readonly #connections: ConnectionPool;
+  readonly #options: PartitionFrontOptions;
+  readonly #map: BucketMap;
+  readonly #caller: Caller<Methods>;
+  readonly #copies = new Semaphore(COPIES_MAX);
+  #parts: Parts | undefined;
+  #owned: OwnedAccounts | undefined;
+  #copied: CopiedAccounts | undefined;
+  #stopPolling: Cancel | undefined;
+  #stopFollowingUsage: Cancel | undefined;
+  #id: string | undefined;
+  #calls: CallServer | undefined;
+  #ranges: RangeService | undefined;
+  #loans: CallServer | undefined;
+  #s3: S3Server | undefined;
+  #files: FileServer | undefined;
+
+  constructor(options: PartitionFrontOptions) {
+    const { kv, peers, masterKey, leadership } = options;
+    this.#options = options;
+    this.#map = new BucketMap({ kv, masterKey });
+    this.partition = leadership.partition;
+    this.node = new ControlRelay(
+      async (partition) =>
+        (await ControlClient.connect(options.nodeSocket(partition))) ?? refuse('ECONNRESET', 'the node is shutting down'),
+    );
+    this.shared = options.shared;
+    this.#operatorConnections = new ConnectionPool(peers, OPERATOR_SERVICE);
+    this.#connections = new ConnectionPool(peers, 's3');
+    this.#caller = new Caller(peers);
+  }
+
+  /** The numbers of the other partitions. */
+  get #others(): number[] {
+    return partitionsOf(this.#options.peers.view).filter((number) => number !== this.partition);
+  }
+
+  /** Returns the store that requests must use, which has all keys of split buckets. It precedes `attach`. */
+  wholeStore(options: Pick<RangeServiceOptions, 'parts' | 'checkpoint' | 'stepFiles'>): ObjectStore {
+    const backups: RangeServiceOptions['backups'] = () => backupScopes(options.parts.metadataStore.index);
+    this.#ranges = new RangeService({ ...this.#options, ...options, backups, map: this.#map, clock: systemClock });
+    return this.ranges.store;
+  }
+
+  get ranges(): BucketRanges {
+    return must(this.#ranges, 'the pool is open').ranges;
+  }
+
+  /** The daemon calls this once its pool is open, before it serves anything. @throws OperatingError */
+  async attach(parts: Parts): Promise<void> {
+    const { leadership, socketOf, log } = this.#options;
+    const { store, durable } = (this.#parts = parts);
+    const copyTemplate = async (): Promise<void> => parts.templates?.apply(await this.#caller.call(0, 'template', undefined));
+    await introduceIfNew(leadership, (partition) => this.#caller.call(partition, 'partitions', undefined), copyTemplate);
+    const claims = (store.buckets.names = new BucketClaims({ map: this.#map, leadership, buckets: store.buckets, durable, log }));
+    await claims.reconcile();
+    await this.#ranges?.start();
+    const notices = new AccountNotices(this.#options.kv, leadership.partition, systemClock);
+    if (leadership.partition === 0) this.#owned = new OwnedAccounts(store.accounts, leadership, notices, durable);
+    else {
+      const copied = (this.#copied = new CopiedAccounts(store.accounts, leadership, notices, () =>
+        this.#caller.call(0, 'accounts', undefined),
+      ));
+      const poll = (): Promise<void> => copied.refresh().catch(ignoreFailure);
+      this.#stopPolling = repeatEvery(systemClock, ACCOUNTS_POLL_MS, poll);
+      void poll();
+    }
+    const askUsage = (partition: number): Promise<PartitionUsage> => this.#caller.call(partition, 'usage', undefined);
+    this.#stopFollowingUsage = followUsage(store.ownerQuotas, systemClock, () => this.#others, askUsage);
+    this.#calls = await serveCalls(socketOf(CALL_SERVICE), this.#methods(parts));
+  }
+
+  /** Lends and borrows blobs. It precedes `attach`. @param name that of the cluster @throws OperatingError */
+  async serveLoans(pool: LoanServiceOptions['pool'], name: string): Promise<void> {
+    this.#loans = await serveLoans({ ...this.#options, pool, stores: new LenderStores({ ...this.#options, name }) });
+  }
+
+  /** Serves the mounts of all nodes. @param self the name of this node @throws OperatingError */
+  async serveMounts(parts: MountedParts, self: string): Promise<void> {
+    const { socketOf, log } = this.#options;
+    this.#files = await serveMounts(parts, { path: socketOf(FILES_SERVICE), self, confirm: () => this.#confirm(), log });
+  }
+
+  /** Starts the S3 server on its Unix socket. It takes the place of an earlier one, which first finishes its requests. */
+  async startS3(
+    options: Listening,
+    start: (cluster: Pick<S3ServerOptions, 'partition' | 'others'>) => Promise<S3Server>,
+  ): Promise<S3Server> {
+    const { publicUrl = `${options.tls === undefined ? 'http' : 'https'}://${formatListen(options)}` } = this.#options;
+    await this.#s3?.close();
+    return (this.#s3 = await start({ partition: this.serving('s3', publicUrl), others: this.others }));
+  }
+
+  /** Returns what an HTTP server needs to serve the routers. */
+  serving(service: string, url: string): PartitionServing {
+    const { socketOf, refusal } = this.#options;
+    return { socket: socketOf(service), url, refusal, prepare: (...target) => this.#prepare(...target), confirm: () => this.#confirm() };
+  }
+
+  /** Has another partition run a request for the operator's files. @throws OperatingError */
+  async delegate(partition: number, request: SiteRequest, headers: SiteRequest['headers']): Promise<S3Response> {
+    await this.#caller.call(this.existing(partition), 'openConsole', undefined);
+    return forwardForOperator(this.#options.peers, this.#operatorConnections, partition, request, headers);
+  }
+
+  /** @throws OperatingError ENOENT unless the cluster has this partition */
+  existing(partition: number): number {
+    return partition < this.#options.peers.view.partitions ? partition : refuse('ENOENT', `the cluster has no partition ${partition}`);
+  }
+
+  /** Has another partition run the S3 request of a console's user. Returns undefined if the request is this one's. @throws S3Error */
+  async forward(request: SiteRequest, { keyId, web }: Signer, target: RequestUri, region: string): Promise<S3Response | undefined> {
+    const { peers, leadership } = this.#options;
+    const { accounts, buckets } = must(this.#parts, 'the pool is open').store;
+    const isNew = createsBucket(request.method, target) && buckets.get(target.bucket) === undefined;
+    const partition = (await this.ranges.elsewhere(target.bucket, target.key)) ?? (isNew ? await this.#emptiest() : leadership.partition);
+    if (partition === leadership.partition) return undefined;
+    await request.admit(keyId);
+    const key = web === undefined ? accounts.accessKey(keyId) : { id: web.claims.keyId, secret: web.secret, sessionToken: web.text };
+    if (key === undefined) throw new S3Error('InvalidAccessKeyId');
+    return forwardForUser(peers, this.#connections, partition, { request, target, signing: { key, region } });
+  }
+
+  get others(): OtherPartitions {
+    return { exist: async () => this.#others.length > 0, buckets: () => this.#otherBuckets(), source: (name) => this.#source(name) };
+  }
+
+  /**
+   * Waits, for a bounded time, until the present writes have ended and no later one is slow. The server keeps serving meanwhile. A download
+   * need not be waited for, because the next leader continues it.
+   */
+  async outlastSlowWrites(): Promise<void> {
+    const askedMs = systemClock.monotonicMs();
+    for (let nowMs = askedMs; nowMs < askedMs + HANDOVER_DELAY_MS; nowMs = systemClock.monotonicMs()) {
+      if ((this.#s3?.oldestWriteMs ?? Infinity) > Math.max(askedMs, nowMs - SLOW_WRITE_MS)) return;
+      await systemClock.sleep(HANDOVER_POLL_MS);
+    }
+  }
+
+  /** Finishes the S3 requests in progress, for a bounded time. The routers hold new ones for the next leader. */
+  async drain(): Promise<void> {
+    this.#ranges?.ranges.stop();
+    await this.#s3?.close();
+    await this.#files?.close();
+    this.#stopPolling?.();
+    this.#stopFollowingUsage?.();
+    await this.#calls?.close();
+    await this.#ranges?.close();
+    await this.#loans?.close();
+    this.#caller.close();
+    this.#connections.close();
+    this.#operatorConnections.close();
+  }
+
+  /** Answers a control request for the entire cluster, as its route says. @param answer answers it from this partition alone */
+  async control(call: Asked, answer: (request: AnyRequest) => Promise<unknown>): Promise<unknown> {
+    const [{ route }, request] = [call.operation, call.request];
+    const local = (): Promise<unknown> => answer(request);
+    if (route === undefined || route === 'stores' || route === 'one' || route === 'each') return local();
+    if (route !== 'accounts' && 'definition' in route) {
+      if ((request.partitions ?? (this.partition === 0 && this.shared?.scope())) !== 'all') return local();
+      return defineEverywhere(route, request, {
+        count: () => this.partitions(),
+        ask: (partition, sent) => (partition === this.partition ? this.#confirmed(answer(sent)) : this.ask(partition, sent)),
+      });
+    }
+    if (route !== 'accounts' && 'merge' in route) {
+      const answers = [await this.#answerLocally(local)];
+      // A partition that is added meanwhile may have copied its definitions before this change.
+      for (let rest = this.#others; rest.length > 0; rest = this.#others.slice(answers.length - 1))
+        answers.push(...(await Promise.all(rest.map((each) => this.#caller.call(each, 'control', request)))));
+      return route.merge(answers, request);
+    }
+    // A bucket that is created in a partition other than 0 stays there.
+    const places = route !== 'accounts' && route.creates === true && route.bucket(request) !== undefined && this.partition === 0;
+    const partition = (await partitionOf(call, this.#map)) ?? (places ? await this.#emptiest() : this.partition);
+    if (partition !== this.partition) return this.ask(partition, request);
+    return this.#answerLocally(local).catch((thrown: unknown) => {
+      // The request concerns another partition's key of a split bucket.
+      if (thrown instanceof Misdirected && route !== 'accounts' && route.creates !== true) return this.ask(thrown.partition, request);
+      throw thrown;
+    });
+  }
+
+  ask(partition: number, request: AnyRequest): Promise<unknown> {
+    return this.#caller.call(this.existing(partition), 'control', request, false);
+  }
+
+  /** Returns the number of the other partition whose pool has this name, if there is one. */
+  partitionNamed(pool: string, cluster: string): number | undefined {
+    return this.#others.find((partition) => partitionName(cluster, partition) === pool);
+  }
+
+  async #answerLocally(local: () => Promise<unknown>): Promise<unknown> {
+    await this.#copied?.refresh();
+    return this.#confirmed(local());
+  }
+
+  byLoad(): Promise<number[]> {
+    const { view } = this.#options.peers;
+    return this.#map.byLoad(partitionsOf(view).filter((each) => each === this.partition || view.leaderOf(each) !== undefined));
+  }
+
+  /** Returns the partition for a new bucket. */
+  async #emptiest(): Promise<number> {
+    return (await this.byLoad())[0] ?? this.partition;
+  }
+
+  partitions(): number {
+    return this.#options.peers.view.partitions;
+  }
+
+  async id(): Promise<string> {
+    const { kv, cluster } = this.#options;
+    return (this.#id ??= (await readPartition(kv, cluster, 0)).membership.poolId);
+  }
+
+  async otherBuckets(): Promise<string[]> {
+    const lists = await Promise.all(this.#others.map((partition) => this.#caller.call(partition, 'buckets', undefined).catch(orElse([]))));
+    return [...new Set(lists.flat().map(({ name }) => name))];
+  }
+
+  async mapRevision(): Promise<number> {
+    return (await this.#map.readAll()).entries.reduce((latest, { modRevision }) => Math.max(latest, modRevision), 0);
+  }
+
+  movedBuckets(): MovedBuckets {
+    return this.ranges.moved((partition, name) => this.#caller.call(partition, 'bucket', name));
+  }
+
+  partitionOf(bucket: string): Promise<number | undefined> {
+    return this.#map.lookUp(bucket);
+  }
+
+  async bucketsOf(user: string): Promise<string[]> {
+    return (await this.#otherBuckets()).flatMap(({ name, owner }) => (owner === user ? [name] : []));
+  }
+
+  async #prepare(bucket: string, key?: string): Promise<void> {
+    const partition = await this.ranges.elsewhere(bucket, key);
+    if (partition !== undefined) throw new Misdirected(bucket, partition);
+    await this.#copied?.refresh();
+  }
+
+  /** A commit is visible before it is in etcd, and another leader may have taken over. */
+  async #confirm(): Promise<void> {
+    await Promise.all([must(this.#parts, 'the pool is open').durable(), this.#options.leadership.confirm()]);
+  }
+
+  /** An error reveals as much of the partition's state as a result does. */
+  #confirmed<T>(answer: Promise<T>): Promise<T> {
+    return answer.finally(() => this.#confirm());
+  }
+
+  async #otherBuckets(): Promise<BucketSummary[]> {
+    const all = (await Promise.all(this.#others.map((partition) => this.#caller.call(partition, 'buckets', undefined)))).flat();
+    // Each partition of a split bucket has a copy of it.
+    return [...new Map(all.map((bucket) => [bucket.name, bucket])).values()].filter(({ name }) => !this.#parts?.store.buckets.get(name));
+  }
+
+  async #source(name: string): ReturnType<OtherPartitions['source']> {
+    const caller = this.#caller;
+    const partition = await this.ranges.elsewhere(name);
+    const bucket = partition === undefined ? undefined : await caller.call(partition, 'bucket', name);
+    if (partition === undefined || bucket === undefined) return undefined;
+    const source: SourceMethods = {
+      head: (wanted) => caller.call(partition, 'head', wanted),
+      marker: (wanted) => caller.call(partition, 'marker', wanted),
+      bySourceId: (wanted) => caller.call(partition, 'bySourceId', wanted),
+      open: (wanted) => caller.call(partition, 'open', wanted),
+      parts: (wanted) => caller.call(partition, 'parts', wanted),
+      read: (wanted) => caller.call(partition, 'read', wanted),
+    };
+    return { bucket, store: remoteSource(source, this.#copies) };
+  }
+
+  #methods({ store, control, templates }: Parts): Methods {
+    const source = sourceMethods(this.ranges.store);
+    const summaries = (): BucketSummary[] =>
+      store.buckets.all().map(({ name, owner, createdSeconds }) => ({ name, owner, createdSeconds }));
+    return {
+      // What `open` has confirmed does not change, so its parts and ranges need no confirmation.
+      ...source,
+      head: (name) => this.#confirmed(source.head(name)),
+      marker: (name) => this.#confirmed(source.marker(name)),
+      bySourceId: (name) => this.#confirmed(source.bySourceId(name)),
+      open: (name) => this.#confirmed(source.open(name)),
+      accounts: () => this.#owned?.copy() ?? Promise.reject(new OperatingError('EINVAL', 'only partition 0 has the accounts')),
+      partitions: () => this.#confirmed(Promise.resolve(this.#options.peers.view.partitions)),
+      template: () => this.#confirmed(Promise.resolve(templates?.read())),
+      openConsole: async () => this.openConsole?.(),
+      buckets: () => this.#confirmed(Promise.resolve(summaries())),
+      bucket: (name) => this.#confirmed(Promise.resolve(store.buckets.get(name))),
+      control: (request) => this.#answerLocally(() => control(request)),
+      usage: () => Promise.resolve(ownUsage(store.ownerQuotas)),
+    };
+  }
+}

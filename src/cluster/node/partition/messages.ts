@@ -1,0 +1,22 @@
+/** The messages between a node and the daemon of a partition, over Node's IPC channel. The node stops the daemon with SIGTERM. */
+import * as v from 'valibot';
+import { errorSchema } from '../../../pool/process/error-message.js';
+
+/** The node's only message. `revision` identifies the leadership. */
+export const assignmentSchema = v.object({ pool: v.string(), revision: v.number() });
+
+export type Assignment = v.InferOutput<typeof assignmentSchema>;
+
+/** The daemon reports this often that its event loop runs. */
+export const HEARTBEAT_MS = 500;
+
+/** The exit status with which a daemon asks the node for another one under the same leadership. */
+export const EXIT_REOPEN = 75;
+
+export const partitionMessageSchema = v.union([
+  v.object({ heartbeat: v.literal(true) }),
+  v.object({ ready: v.literal(true) }),
+  v.object({ error: errorSchema }),
+]);
+
+export type PartitionMessage = v.InferOutput<typeof partitionMessageSchema>;

@@ -1,0 +1,26 @@
+/** Offers an open partition to the mounts of all nodes, with `/.ostraka` and the `user.ostraka.…` attributes of a local mount. */
+import { systemClock } from '../../../base/async/clock.js';
+import { serveFiles, type FileServer, type FileServerOptions } from '../../files/file-server.js';
+import { withControl } from '../../../frontend/fuse/mount.js';
+import { controlFiles } from '../../../admin/monitoring/status/control-files.js';
+import type { StatusReport } from '../../../admin/monitoring/api/status-report.js';
+import type { Pool } from '../../../pool/pool.js';
+import { describeInode } from '../../../admin/files/where.js';
+
+export interface MountedParts {
+  readonly pool: Pool;
+  readonly status: () => Promise<StatusReport>;
+}
+
+export function serveMounts(
+  { pool, status }: MountedParts,
+  options: Omit<FileServerOptions, 'namespaceFor' | 'describe'>,
+): Promise<FileServer> {
+  const { namespace } = pool;
+  const control = { files: controlFiles({ status, settings: () => pool.settings }), snapshots: namespace.snapshots };
+  return serveFiles({
+    ...options,
+    namespaceFor: ({ setId, devices }) => withControl({ namespace, control, setId, devices }, systemClock),
+    describe: (ino, attribute) => describeInode(pool, ino, attribute),
+  });
+}

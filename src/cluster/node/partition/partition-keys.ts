@@ -1,0 +1,17 @@
+/** The master keys of an encrypted cluster. The operator's keys unlock partition 0, and its master key yields those of the others. */
+import { Buffer } from 'node:buffer';
+import { PoolKeys } from '../../../base/crypto/pool-keys.js';
+import { Secret } from '../../../base/crypto/secret.js';
+
+/** @param clusterKeys those of partition 0, or undefined if the cluster is not encrypted */
+export function partitionKeys(clusterKeys: PoolKeys | undefined, partition: number): PoolKeys | undefined {
+  return clusterKeys === undefined || partition === 0
+    ? clusterKeys
+    : new PoolKeys(clusterKeys.derive('partition', Buffer.from(`master ${partition}`)));
+}
+
+/** Returns the secret of the only key slot of a partition other than 0. */
+export function partitionSecret(clusterKeys: PoolKeys, partition: number): Secret {
+  // A secret of this length is always recognised as random, so its slot needs no Argon2id.
+  return new Secret(Buffer.concat([0, 1, 2, 3].map((part) => clusterKeys.derive('partition', Buffer.from(`slot ${partition} ${part}`)))));
+}

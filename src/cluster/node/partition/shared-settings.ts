@@ -1,0 +1,115 @@
+/**
+ * The settings that all nodes share in etcd, so that nothing depends on which of them leads: the S3 settings that decide what a request
+ * means or may do, the receivers of alerts, and the snapshot schedule of new partitions.
+ */
+import { Buffer } from 'node:buffer';
+import * as v from 'valibot';
+import { systemRandom } from '../../../base/async/clock.js';
+import { cipherFor } from '../../../base/crypto/message-cipher.js';
+import type { PoolKeys } from '../../../base/crypto/pool-keys.js';
+import type { KeyValueStore } from '../../api/key-value.js';
+import { SETTINGS_PREFIX } from '../../api/keys.js';
+import { decodeRecord, encodeRecord } from '../../registry/records.js';
+import { partitionsOf, readRegistry, type Registry } from '../../registry/registry.js';
+import type { HostProblem } from '../../registry/hosts.js';
+import { scopeOf } from '../../registry/scope.js';
+import type { WatchedCluster } from '../../registry/watch-cluster.js';
+import { DEFAULT_REGION, s3SettingsSchema, type S3Settings } from '../../../pool/config/s3-settings.js';
+import type { ClusterAlerts } from '../../../admin/monitoring/alerts/event-service.js';
+import { noReceivers, receiverListSchema, type Receiver, type ReceiverEdit, type ReceiverList } from '../../../admin/monitoring/alerts/receivers.js';
+import { scheduleReportSchema } from '../../../admin/monitoring/api/status-report.js';
+import { changedSchedule, NO_SCHEDULE, type Schedule, type ScheduleChange } from '../../../pool/jobs/snapshot-schedule.js';
+import type { Scope } from '../../../pool/config/cluster-settings.js';
+
+const NAME = 's3';
+const ALERTS = 'alerts';
+const SCHEDULE = 'snapshot-schedule';
+
+const { domain, region, signatureV2, compat, blockPublicAccess, limits, workers } = s3SettingsSchema.entries;
+const sharedSchema = v.object({ domain, region, signatureV2, compat, blockPublicAccess, limits, workers });
+
+/** The settings that belong to one machine. */
+export type OwnS3Settings = Pick<S3Settings, 'host' | 'port' | 'tls' | 'trustedProxies'>;
+
+/** Combines a machine's own settings with the cluster's. @throws OperatingError EBADMSG */
+export function withSharedSettings(
+  { host, port, tls, trustedProxies }: OwnS3Settings,
+  { settings }: Pick<Registry, 'settings'>,
+): S3Settings {
+  const stored = settings.get(NAME);
+  const shared = stored === undefined ? { region: DEFAULT_REGION, signatureV2: false } : decodeRecord(sharedSchema, stored);
+  return { host, port, ...(tls && { tls }), ...(trustedProxies && { trustedProxies }), ...shared };
+}
+
+export async function shareSettings(kv: KeyValueStore, settings: S3Settings): Promise<void> {
+  await kv.transact([], [{ put: SETTINGS_PREFIX + NAME, value: encodeRecord(v.parse(sharedSchema, settings)) }]);
+}
+
+/** Replaces a setting. `edit` runs again if another node has changed the setting meanwhile. */
+async function change<T>(kv: KeyValueStore, name: string, edit: (registry: Registry) => { value: Buffer; result: T }): Promise<T> {
+  for (const key = SETTINGS_PREFIX + name; ;) {
+    const registry = await readRegistry(kv);
+    const { value, result } = edit(registry);
+    const unchanged = { key, modRevision: registry.settings.get(name)?.modRevision ?? 0 };
+    if ((await kv.transact([unchanged], [{ put: key, value }])).succeeded) return result;
+  }
+}
+
+function receiverList({ settings }: Registry, keys: PoolKeys | undefined): ReceiverList {
+  const [stored, cipher] = [settings.get(ALERTS), cipherFor(ALERTS, { keys, random: systemRandom })];
+  if (stored === undefined) return noReceivers();
+  const value = cipher === undefined ? stored.value : (cipher.unseal(stored.value, Buffer.from(ALERTS)) ?? Buffer.alloc(0));
+  return decodeRecord(receiverListSchema, { ...stored, value });
+}
+
+/** @param keys those of partition 0, if the cluster is encrypted @throws OperatingError EBADMSG */
+export function sharedReceivers(registry: Registry, keys: PoolKeys | undefined): Receiver[] {
+  return receiverList(registry, keys).receivers.map((receiver) => ({ ...receiver, shared: true }));
+}
+
+export function changeSharedReceivers(kv: KeyValueStore, keys: PoolKeys | undefined, edit: ReceiverEdit): Promise<Receiver> {
+  return change(kv, ALERTS, (registry) => {
+    const list = receiverList(registry, keys);
+    const result = edit(list);
+    const plain = encodeRecord(list);
+    return { result, value: cipherFor(ALERTS, { keys, random: systemRandom })?.seal(plain, Buffer.from(ALERTS)) ?? plain };
+  });
+}
+
+function sharedSchedule({ settings }: Registry): Schedule | undefined {
+  const stored = settings.get(SCHEDULE);
+  return stored && decodeRecord(scheduleReportSchema, stored);
+}
+
+export function changeSharedSchedule(kv: KeyValueStore, counts: ScheduleChange): Promise<Schedule> {
+  return change(kv, SCHEDULE, (registry) => {
+    const result = changedSchedule(sharedSchedule(registry) ?? NO_SCHEDULE, counts);
+    return { result, value: encodeRecord(result) };
+  });
+}
+
+export interface SharedWithLeader extends ClusterAlerts {
+  readonly schedule: () => Schedule | undefined;
+  readonly scope: () => Scope;
+}
+
+/** The view keeps its last copy of the registry, so alerts are sent even while etcd is away. */
+export function sharedWithLeader(
+  view: WatchedCluster,
+  keys: PoolKeys | undefined,
+  partition: number,
+  hosts: () => readonly HostProblem[] = () => [],
+): SharedWithLeader {
+  const isServed = (each: number): boolean => view.leaderOf(each) !== undefined;
+  return {
+    receivers: () => sharedReceivers(view.registry, keys),
+    schedule: () => sharedSchedule(view.registry),
+    scope: () => scopeOf(view.registry),
+    outages: () => ({
+      nodes: [...view.registry.nodes.keys()].filter((node) => !view.registry.alive.has(node)),
+      partitions: partitionsOf(view).filter((each) => !isServed(each)),
+      hosts: hosts(),
+      reports: view.failure === undefined && partitionsOf(view).find(isServed) === partition,
+    }),
+  };
+}

@@ -1,0 +1,67 @@
+/** Keeps a node known to the others as running. It begins a new session whenever the lease of the last one has ended. */
+import { systemClock } from '../../base/async/clock.js';
+import { repeatEvery } from '../../base/async/repeat-every.js';
+import { asOperatingError, type OperatingError } from '../../base/errors.js';
+import type { Log } from '../../base/log.js';
+import type { KeyValueStore } from '../api/key-value.js';
+import { NodeSession } from '../registry/node-session.js';
+import type { AliveRecord } from '../registry/records.js';
+
+const ROUND_MS = 200;
+
+export interface PresenceOptions {
+  readonly kv: KeyValueStore;
+  readonly name: string;
+  readonly leaseSeconds: number;
+  /** Returns what the other nodes should know now. */
+  readonly describe: () => AliveRecord;
+  readonly log: Log;
+}
+
+export class Presence {
+  readonly #options: PresenceOptions;
+  readonly #cancel: () => void;
+  #session: NodeSession | undefined;
+  #round: Promise<void> | undefined;
+  #failure: OperatingError | undefined;
+
+  constructor(options: PresenceOptions) {
+    this.#options = options;
+    this.#cancel = repeatEvery(systemClock, ROUND_MS, () => (this.#round = this.#keep()));
+  }
+
+  /** Undefined while the node has no lease. */
+  get session(): NodeSession | undefined {
+    return this.#session?.ended.aborted === false ? this.#session : undefined;
+  }
+
+  /** Why etcd has not granted a lease, or has not accepted what the node announced. */
+  get failure(): OperatingError | undefined {
+    return this.#failure;
+  }
+
+  async close(): Promise<void> {
+    this.#cancel();
+    await this.#round;
+    await this.#session?.close();
+  }
+
+  async #keep(): Promise<void> {
+    const { kv, name, leaseSeconds, describe, log } = this.#options;
+    try {
+      if (this.#session?.ended.aborted === true) {
+        log('warn', "this node's lease in etcd has ended, so the node leads no partition");
+        await this.#session.close();
+        this.#session = undefined;
+      }
+      this.#session ??= await NodeSession.begin(kv, systemClock, name, leaseSeconds);
+      await this.#session.announce(describe());
+      if (this.#failure !== undefined) log('info', 'this node is registered in etcd again');
+      this.#failure = undefined;
+    } catch (thrown) {
+      const error = asOperatingError(thrown);
+      if (error.code !== this.#failure?.code) log('warn', `this node cannot register in etcd: ${error.message}`);
+      this.#failure = error;
+    }
+  }
+}

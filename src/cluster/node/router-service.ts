@@ -1,0 +1,69 @@
+/** Runs a node's S3 router with the machine's own settings and those that the cluster shares. */
+import { availableParallelism } from 'node:os';
+import type { NodeParts } from './partition/node-parts.js';
+import { systemClock, systemRandom } from '../../base/async/clock.js';
+import { checkNodesKnow } from '../registry/node-features.js';
+import { readRegistry } from '../registry/registry.js';
+import { TRANSFER_WORKERS_MAX } from '../routing/limits.js';
+import { startRouter, type RouterOptions } from '../routing/router.js';
+import { TransferWorkers } from '../routing/transfer-workers.js';
+import { serviceSocket } from '../../pool/config/cluster-settings.js';
+import { readDefinition } from '../../pool/config/pool-definition.js';
+import type { S3Settings } from '../../pool/config/s3-settings.js';
+import { launchWorker } from '../../pool/process/launch-worker.js';
+import { shareSettings, withSharedSettings } from './partition/shared-settings.js';
+import { S3Runner, type S3RunnerOptions } from '../../admin/servers/s3-runner.js';
+
+export interface RouterServiceOptions
+  extends S3RunnerOptions, Pick<RouterOptions, 'peers' | 'buckets'>, Pick<NodeParts, 'cluster' | 'kv' | 'view'> {}
+
+export class RouterService extends S3Runner {
+  readonly #options: RouterServiceOptions;
+  readonly #transfers: TransferWorkers;
+  #changes = 0;
+
+  constructor(options: RouterServiceOptions) {
+    const { folders, definition, cluster, view, peers, buckets, log } = options;
+    const complete = (own: S3Settings | undefined): S3Settings | undefined => own && withSharedSettings(own, view.registry);
+    const transfers = new TransferWorkers({
+      workersMax: Math.min(Math.ceil(availableParallelism() / 2), TRANSFER_WORKERS_MAX),
+      leads: (partition) => view.leaderOf(partition)?.name === cluster.node.name,
+      socketOf: (worker) => serviceSocket(folders, cluster.name, `transfer-${worker}`),
+      launch: (listener) => launchWorker('transfer', cluster.name, [listener]),
+      clock: systemClock,
+      log,
+    });
+    super(options, {
+      settings: complete(definition.s3),
+      read: async () => complete((await readDefinition(folders, definition.name)).s3),
+      listen: (settings) => startRouter({ ...settings, peers, buckets, transfers, clock: systemClock, random: systemRandom, log }),
+    });
+    this.#options = options;
+    this.#transfers = transfers;
+  }
+
+  override async stop(): Promise<void> {
+    await super.stop();
+    await this.#transfers.close();
+  }
+
+  /** Applies the operator's settings to this node, and their shared part to all nodes. Undefined stops only this node's router. */
+  async change(settings: S3Settings | undefined): Promise<void> {
+    const { kv, view } = this.#options;
+    if (settings?.compat !== undefined) checkNodesKnow(await readRegistry(kv), 'minio-compat', '--compat minio');
+    this.#changes++;
+    try {
+      await this.configure(settings);
+      if (settings !== undefined) await shareSettings(kv, settings);
+      await view.refresh();
+    } finally {
+      this.#changes--;
+    }
+  }
+
+  /** Applies what has changed through another node. */
+  async followCluster(): Promise<void> {
+    const { settings } = this;
+    if (settings !== undefined && this.#changes === 0) await this.follow(() => withSharedSettings(settings, this.#options.view.registry));
+  }
+}

@@ -1,0 +1,76 @@
+/**
+ * Applies a change of a cluster's stores to every partition. Each partition has a prefix of its own in a store, so the addresses in a request
+ * differ between them. The named partition comes last, and one that needs no change is skipped, so a command that failed can be repeated.
+ */
+import type { AnyRequest } from '../../admin/api/operation.js';
+import type { DiskAnswer } from '../../admin/disks/operations.js';
+import type { ControlClient } from '../../admin/socket/control-client.js';
+import { OperatingError } from '../../base/errors.js';
+import { siblingAddress } from '../../pool/config/partition-name.js';
+import { checkNodesKnow } from '../registry/node-features.js';
+import { partitionsOf } from '../registry/registry.js';
+import type { WatchedCluster } from '../registry/watch-cluster.js';
+import { isStoreAddress } from '../../data/disk/identity/disk-opener.js';
+import { normaliseStoreAddress, parseStoreAddress, storesOverlap } from '../../data/disk/s3/address.js';
+import type { DiskReport } from '../../admin/monitoring/api/status-report.js';
+import { notAStore } from '../../pool/members/store-disks.js';
+import { partitionAddress } from './partition/create-partition.js';
+
+/** Runs `work` with a connection to the leader of a partition. */
+export type AskLeader = <T>(partition: number, work: (leader: ControlClient) => Promise<T>) => Promise<T>;
+
+async function storesOf(ask: AskLeader, partition: number): Promise<readonly DiskReport[]> {
+  return (await ask(partition, (leader) => leader.request({ verb: 'status' }))).disks.filter(({ role }) => role === 'data');
+}
+
+/** Finds a store of a partition by its number, its id, or its address with or without the partition's prefix. */
+function findStore(stores: readonly DiskReport[], text: string): DiskReport {
+  const [only, other] = stores.filter(({ number, id, path }) =>
+    isStoreAddress(text) ? storesOverlap(path, text) : String(number) === text || (text.length >= 4 && id.startsWith(text)),
+  );
+  if (only !== undefined && other === undefined) return only;
+  throw new OperatingError(
+    only === undefined ? 'ENOENT' : 'EINVAL',
+    `"${text}" matches ${only === undefined ? 'no store' : 'several stores'} of the cluster`,
+    {
+      hint: 'Give the number that "ostraka disk list" shows.',
+    },
+  );
+}
+
+/** Resolves with the answer of the partition `named`. A store is `gone` only if it has left all partitions. */
+export async function changeStores(request: AnyRequest, named: number, view: WatchedCluster, ask: AskLeader): Promise<unknown> {
+  const { partitions } = view;
+  if (typeof request.directory === 'string' && !isStoreAddress(request.directory)) throw notAStore(request.directory);
+  const added = typeof request.directory === 'string' ? normaliseStoreAddress(request.directory) : undefined;
+  // A release without this feature does not know the option either, and would reject the list of stores.
+  if (added !== undefined && parseStoreAddress(added).timeoutMs !== undefined)
+    checkNodesKnow(view.registry, 'incremental-checkpoints', 'the option "timeout" of a store');
+  const old = typeof request.disk === 'string' ? findStore(await storesOf(ask, named), request.disk) : undefined;
+  const apply = (partition: number, disk: DiskReport | undefined): Promise<unknown> =>
+    ask(partition, (leader) =>
+      leader.forward({
+        ...request,
+        ...(disk !== undefined && { disk: String(disk.number) }),
+        ...(added !== undefined && { directory: partitionAddress(added, partition, partitions) }),
+      }),
+    );
+  const answers: unknown[] = [];
+  const follow = async (partition: number): Promise<void> => {
+    const stores = await storesOf(ask, partition);
+    const at = (address: string): DiskReport[] => stores.filter(({ path }) => storesOverlap(path, address));
+    // A store that was replaced in place shares its address with its successor, which has a higher number.
+    const [disk] = old === undefined ? [] : at(siblingAddress(old.path, partition));
+    const isAdded = added !== undefined && at(added).some((each) => each !== disk);
+    if (!isAdded && (old === undefined || disk !== undefined)) answers.push(await apply(partition, disk));
+  };
+  for (const partition of partitionsOf({ partitions }).slice(1)) if (partition !== named) await follow(partition);
+  // A new partition gets the stores of partition 0, and would miss this change.
+  await view.refresh();
+  if (view.partitions > partitions || view.isTaken(partitions))
+    throw new OperatingError('EBUSY', 'a partition is being added', { hint: 'Run the command again when that has finished.' });
+  if (named !== 0) await follow(0);
+  const answer = (await apply(named, old)) as Partial<DiskAnswer>;
+  if (answer.gone === undefined) return answer;
+  return { ...answer, gone: [answer, ...(answers as DiskAnswer[])].every(({ gone }) => gone) };
+}

@@ -1,0 +1,192 @@
+/** Answers the operations that cover a whole cluster. A node that does not answer is named, and does not hide the others (I8). */
+import type { Socket } from 'node:net';
+import type { WholeCluster } from '../../../admin/api/host.js';
+import { limitWait, systemClock } from '../../../base/async/clock.js';
+import { asOperatingError, OperatingError, refuse } from '../../../base/errors.js';
+import type { KeyValueStore } from '../../api/key-value.js';
+import { callsOver, serveCalls, type CallServer, type Calling } from '../../partitions/calls.js';
+import type { Peers } from '../../peers/peers.js';
+import { checkNodesKnow } from '../../registry/node-features.js';
+import { partitionsOf, readRegistry } from '../../registry/registry.js';
+import { putScope, scopeOf } from '../../registry/scope.js';
+import { partitionFolders, serviceSocket, type Scope } from '../../../pool/config/cluster-settings.js';
+import { DELIVERY_TIMEOUT_MS } from '../../../admin/monitoring/alerts/limits.js';
+import { chooseReceivers, receiverReport, type Receiver, type ReceiverEdit } from '../../../admin/monitoring/alerts/receivers.js';
+import { EVENT_PAGE_MAX, type DeliveryReport } from '../../../admin/monitoring/api/event-report.js';
+import { placeKey, type ClusterAudit, type ClusterAuditRequest, type ClusterEvents } from '../../../admin/monitoring/api/whole-cluster.js';
+import type { ClusterEventsRequest, ClusterStatus, Missing, Place } from '../../../admin/monitoring/api/whole-cluster.js';
+import { mergePages } from '../../../admin/monitoring/audit/merge-pages.js';
+import type { Schedule, ScheduleChange } from '../../../pool/jobs/snapshot-schedule.js';
+import { changeSharedReceivers, changeSharedSchedule, sharedReceivers } from '../partition/shared-settings.js';
+import { clusterStatus } from './cluster-status.js';
+import { nodeRecords, RECORDS_SERVICE, type Records, type RecordsOptions } from './node-records.js';
+
+/** The time that a node has for one call. The longest is the test of a receiver that hangs. */
+const CALL_MS = DELIVERY_TIMEOUT_MS + 10_000;
+
+interface Options extends RecordsOptions {
+  readonly kv: KeyValueStore;
+  readonly peers: Peers;
+}
+
+interface Gathered<T> {
+  readonly items: T[];
+  readonly missing: Missing[];
+}
+
+export class WholeClusterService implements WholeCluster {
+  readonly #stopping = new AbortController();
+  #server: CallServer | undefined;
+
+  constructor(private readonly options: Options) {}
+
+  /** Offers this node's records to the others. @throws OperatingError */
+  async start(): Promise<void> {
+    const { folders, cluster } = this.options;
+    const path = serviceSocket(partitionFolders(folders), cluster.name, RECORDS_SERVICE);
+    this.#server = await serveCalls(path, nodeRecords(this.options, this.#stopping.signal));
+  }
+
+  async stop(): Promise<void> {
+    this.#stopping.abort();
+    await this.#server?.close();
+  }
+
+  async scope(wanted: Scope | undefined): ReturnType<WholeCluster['scope']> {
+    const { kv, view, cluster } = this.options;
+    if (wanted !== undefined) {
+      if (wanted === 'all') checkNodesKnow(view.registry, 'whole-cluster', 'one name for all partitions');
+      await kv.transact([], [putScope(wanted)]);
+      await view.refresh();
+    }
+    return { cluster: cluster.name, partitions: view.partitions, scope: scopeOf(view.registry) };
+  }
+
+  status(): Promise<ClusterStatus> {
+    return clusterStatus(this.options.kv, this.options.view, this.options.peers);
+  }
+
+  async audit({ partition, filter, from }: ClusterAuditRequest): Promise<ClusterAudit> {
+    const isChosen = this.#chosen(partition);
+    const { items, missing } = await this.#fromPlaces(
+      (place) => isChosen(place) && (from === undefined || placeKey(place) in from),
+      (call, place) => call('audit', { partition: place.partition, filter, from: from?.[placeKey(place)] }),
+      from && new Set(Object.keys(from).map((key) => key.replace(/\/\d+$/, ''))),
+    );
+    return { ...mergePages(items), missing };
+  }
+
+  async events({ partition, after, limit = EVENT_PAGE_MAX }: ClusterEventsRequest): Promise<ClusterEvents> {
+    const { items: histories, missing } = await this.#fromPlaces(this.#chosen(partition), (call, place) =>
+      call('events', { partition: place.partition, limit, after: after && (after[placeKey(place)] ?? { since: 0, id: 0 }) }),
+    );
+    const all = histories.flatMap(({ items, since, ...place }) => {
+      // Each history keeps its order even if a clock has gone back, or the cursor would skip events.
+      let order = 0;
+      return items.map((event) => ({ since, order: (order = Math.max(order, event.time)), event: { ...event, ...place } }));
+    });
+    const passed = all.sort((a, b) => a.order - b.order).slice(0, after && limit);
+    const next = { ...after, ...Object.fromEntries(passed.map(({ since, event }) => [placeKey(event), { since, id: event.id }])) };
+    return { items: passed.slice(-limit).map(({ event }) => event), next, missing };
+  }
+
+  changeReceivers(edit: ReceiverEdit): Promise<Receiver> {
+    return changeSharedReceivers(this.options.kv, this.options.keys, edit);
+  }
+
+  async receivers(): ReturnType<WholeCluster['receivers']> {
+    const receivers = await this.#receivers();
+    const { view } = this.options;
+    const leading = partitionsOf(view).map((partition) => view.leaderOf(partition)?.name);
+    const { items: leaders, missing } = await this.#fromPlaces(
+      ({ node, partition }) => leading[partition] === node,
+      async (call, { partition }) => ({ reports: await call('deliveries', { partition, receivers }) }),
+    );
+    for (const [partition, node] of leading.entries())
+      if (node === undefined) missing.push({ node: null, partition, reason: 'it has no leader, so it sends no alerts' });
+    const total = (at: number): DeliveryReport => {
+      const all = leaders.flatMap(({ node, reports }) => reports.slice(at, at + 1).map((report) => ({ node, ...report })));
+      const sum = (field: 'pending' | 'failures' | 'dropped'): number => all.reduce((count, each) => count + each[field], 0);
+      const failed = all.find(({ error }) => error !== null);
+      return {
+        ...{ pending: sum('pending'), failures: sum('failures'), dropped: sum('dropped') },
+        error: failed === undefined ? null : `on node "${failed.node}", ${failed.error}`,
+        delivered_at: Math.max(0, ...all.map((each) => each.delivered_at ?? 0)) || null,
+      };
+    };
+    return { items: receivers.map((receiver, at) => ({ ...receiverReport(receiver), ...total(at) })), missing };
+  }
+
+  async testReceivers(id: number | undefined): ReturnType<WholeCluster['testReceivers']> {
+    const receivers = chooseReceivers(await this.#receivers(), id);
+    return this.#fromNodes(async (call, node) => (await call('test', receivers)).map((result) => ({ ...result, node })));
+  }
+
+  changeSchedule(counts: ScheduleChange): Promise<Schedule> {
+    return changeSharedSchedule(this.options.kv, counts);
+  }
+
+  /** The view may not have the latest change yet. */
+  async #receivers(): Promise<Receiver[]> {
+    return sharedReceivers(await readRegistry(this.options.kv), this.options.keys);
+  }
+
+  #chosen(wanted: number | undefined): (place: Place) => boolean {
+    if ((wanted ?? 0) >= this.options.view.partitions) refuse('ENOENT', `the cluster has no partition ${wanted}`);
+    return ({ partition }) => partition === (wanted ?? partition);
+  }
+
+  /** Asks each node about each partition of which it has records. */
+  async #fromPlaces<T>(
+    isWanted: (place: Place) => boolean,
+    ask: (call: Calling<Records>, place: Place) => Promise<T>,
+    nodes?: Iterable<string>,
+  ): Promise<Gathered<Place & T>> {
+    const failed: Missing[] = [];
+    const { items, missing } = await this.#fromNodes(async (call, node) => {
+      const answers: (Place & T)[] = [];
+      for (const place of (await call('partitions', undefined)).map((partition) => ({ node, partition })).filter(isWanted))
+        try {
+          answers.push({ ...place, ...(await ask(call, place)) });
+        } catch (thrown) {
+          failed.push({ ...place, reason: asOperatingError(thrown).message });
+        }
+      return answers;
+    }, nodes);
+    return { items, missing: [...missing, ...failed] };
+  }
+
+  async #fromNodes<T>(
+    ask: (call: Calling<Records>, node: string) => Promise<T[]>,
+    nodes: Iterable<string> = this.options.view.registry.nodes.keys(),
+  ): Promise<Gathered<T>> {
+    const missing: Missing[] = [];
+    const answers = [...nodes].map(async (node) => {
+      try {
+        const socket = await this.#connect(node);
+        return await ask(callsInTime(socket), node).finally(() => socket.destroy());
+      } catch (thrown) {
+        missing.push({ node, partition: null, reason: asOperatingError(thrown).message });
+        return [];
+      }
+    });
+    return { items: (await Promise.all(answers)).flat(), missing };
+  }
+
+  #connect(name: string): Promise<Socket> {
+    const { view, peers, cluster } = this.options;
+    const { nodes, alive } = view.registry;
+    const address = nodes.get(name) ?? refuse('ENOENT', 'it has left the cluster');
+    if (name !== cluster.node.name && !alive.has(name)) refuse('ENOTCONN', 'it is offline');
+    if (alive.has(name) && alive.get(name)?.features === undefined) refuse('ENOTSUP', 'it runs release 0.2.0, and needs an upgrade');
+    return peers.toNode({ ...address, name }, RECORDS_SERVICE);
+  }
+}
+
+function callsInTime(socket: Socket): Calling<Records> {
+  const call = callsOver<Records>(socket);
+  return (name, argument) =>
+    call(name, argument).finally(
+      limitWait(systemClock, CALL_MS, () => socket.destroy(new OperatingError('ETIMEDOUT', 'it took too long'))),
+    );
+}

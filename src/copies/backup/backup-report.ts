@@ -1,0 +1,73 @@
+/** The status of a pool's backups and mirrors, as `--json` prints it. The field names are stable. Times are in seconds since 1970. */
+import * as v from 'valibot';
+import { about, count, decimal, flag, type Infer, text, texts } from '../../base/data/schemas.js';
+
+/** How far a transfer has come. */
+export const transferProgressSchema = v.object({
+  step: v.picklist(['connecting', 'sending', 'receiving', 'publishing', 'expiring', 'checking']),
+  done_bytes: about('The file data that was transferred or checked.', count),
+  total_bytes: about('It is null until the work has been measured.', v.nullable(count)),
+  fraction: about('The part of this step that is done, from 0 to 1.', v.nullable(decimal)),
+  seconds_left: v.nullable(count),
+  retrying: about('The failure after which the transfer is trying again.', v.optional(text)),
+});
+export type TransferProgress = Infer<typeof transferProgressSchema>;
+
+export const goodCopySchema = v.object({
+  at: about('The time of the snapshot that was copied.', count),
+  finished_at: count,
+  sent_bytes: about('What the run sent to the destination.', count),
+  is_full: about('False for an incremental copy.', flag),
+});
+
+export const failureSchema = v.object({ at: count, code: text, message: text });
+
+export const damageSchema = v.object({
+  at: about('The time of the run or the check that has found it.', count),
+  newest: about('The last copy does not restore completely.', flag),
+  files: about('The number of files that it lacks, if that is known.', v.nullable(count)),
+  points: about('The points that do not restore completely.', texts),
+  unrepaired_objects: about('The objects of a store whose repair has failed.', count),
+});
+
+export const riskSchema = v.object({ certain: about('False if the setting cannot be read.', flag), message: text });
+
+export const backupReportSchema = v.object({
+  name: text,
+  cluster_target: about('The address of the backup of the whole cluster, if this is a part of one.', v.optional(text)),
+  target: about('A directory, or an ssh:// or s3:// address. It holds no secret.', text),
+  path: about('The directory that is copied, from the root of the pool.', text),
+  every_seconds: about('It is null for a backup that runs only on request.', v.nullable(count)),
+  keep: about('Such as "hourly=24,daily=30". It is null if every point in time is kept.', v.nullable(text)),
+  limit_bytes_per_second: v.nullable(count),
+  created_at: count,
+  last_good: about('The newest copy that was found complete.', v.nullable(goodCopySchema)),
+  last_failure: about('It is null unless the last run or check failed.', v.nullable(failureSchema)),
+  overdue: about('The last good copy, or the backup itself if it has none, is older than two intervals.', flag),
+  running: v.nullable(transferProgressSchema),
+  // A daemon of an earlier release does not report the rest.
+  damage: v.optional(v.nullable(damageSchema)),
+  risks: about('The settings of the bucket that could destroy the backup.', v.optional(v.array(riskSchema))),
+  verified_at: about('When the whole backup was last read back.', v.optional(v.nullable(count))),
+  verify_every_seconds: about('The period in which the runs read it all, or null.', v.optional(v.nullable(count))),
+});
+export type BackupReport = Infer<typeof backupReportSchema>;
+
+export const mirrorReportSchema = v.object({
+  path: about('The read-only directory, from the root of the pool.', text),
+  source: about("The sending pool's id and the path there.", v.nullable(v.object({ pool: text, path: text }))),
+  state_at: about("The time of the sender's snapshot that the mirror shows. It is null before the first is complete.", v.nullable(count)),
+  received_at: v.nullable(count),
+  transfer: about('`incomplete` is running or can be resumed.', v.nullable(v.picklist(['incomplete', 'applying']))),
+  failure: about('Why received changes cannot be applied. The mirror shows the old state meanwhile.', v.nullable(text)),
+});
+export type MirrorReport = Infer<typeof mirrorReportSchema>;
+
+export const copiesReportSchema = v.object({ backups: v.array(backupReportSchema), replicas: v.array(mirrorReportSchema) });
+export type CopiesReport = Infer<typeof copiesReportSchema>;
+
+/** `BackupService` implements this. */
+export interface CopiesReporter {
+  /** It reads only the index, and never contacts a destination. @throws OperatingError if the definitions cannot be read */
+  reports(): Promise<CopiesReport>;
+}

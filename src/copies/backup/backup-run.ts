@@ -1,0 +1,285 @@
+/**
+ * One run of a backup. It first completes an interrupted transfer, then takes a snapshot and sends what has changed. It takes no snapshot
+ * before the destination has answered, so an absent destination costs the pool nothing but the base.
+ */
+import { asOperatingError, ignoreFailure, isErrno, OperatingError, refuse } from '../../base/errors.js';
+import { type MissingFiles, NO_FILES } from '../../engine/namespace/api/missing-files.js';
+import { isDirectory } from '../../engine/namespace/api/modes.js';
+import { isPresent, presentFiles } from '../../engine/namespace/api/present-files.js';
+import type { KeptState, PoolOutgoing } from '../../engine/namespace/api/mirrors.js';
+import type { Snapshot } from '../../engine/namespace/api/snapshots.js';
+import { rowAt } from '../../engine/history/mirrors/tree-states.js';
+import { pump } from './transfer/pump.js';
+import { isSshAddress } from './ssh/address.js';
+import { timeName } from '../../pool/jobs/snapshot-schedule.js';
+import { definitionsFor } from './carried-definitions.js';
+import { damageRemedy, damageText } from './damage-text.js';
+import type { Backup, Definitions } from './definitions.js';
+import { INCOMPLETE, incompleteOf, type RunResult } from './results.js';
+import { shown, type Site, stored, type Work } from './site.js';
+import type { Delivery, Destination } from './destination.js';
+import { Verification } from './verification.js';
+import { watchOwnership } from './part-record.js';
+
+/** An interrupted transfer that does not fit is dropped once the present files need less than this share of its room. */
+const SMALLER_SHARE = 0.9;
+/** A run makes this many copies at most: the changes, then what the destination turns out to lack, and then the whole tree. */
+const COPIES_MAX = 3;
+
+export class BackupRun {
+  readonly #notes = new Set<string>();
+  readonly #verification: Verification;
+  #expired = 0;
+  #repaired = 0;
+  #mapMark: string | undefined;
+
+  constructor(
+    private readonly site: Site,
+    definitions: Pick<Definitions, 'update'>,
+    backup: Backup,
+    private readonly destination: Destination,
+    private readonly work: Work & { readonly force: boolean; readonly isScheduled?: boolean },
+  ) {
+    this.#verification = new Verification(site, destination, backup, (fields) => definitions.update(backup.name, fields));
+  }
+
+  private get backup(): Backup {
+    return this.#verification.backup;
+  }
+
+  get #own(): Backup['snapshots'] {
+    return this.backup.snapshots;
+  }
+
+  async run(): Promise<RunResult> {
+    const { site, backup, destination, work } = this;
+    const states = await site.states(backup.path);
+    const own = states.filter(({ snapshot }) => this.#isOwn(snapshot));
+    const { interrupted, ...standing } = await destination.standing(states, own, work.force);
+    let base = await this.#usable(standing.base);
+    const canResume = interrupted?.source === site.id && (interrupted.base === undefined || interrupted.base.id === base?.state.id);
+    const pending = canResume ? own.find(({ state }) => state.id === interrupted.target.id) : undefined;
+    await this.#dropExcept(base?.snapshot, pending?.snapshot);
+    const resumed = pending !== undefined && (await this.#resume(pending.snapshot, interrupted?.base && base));
+    if (resumed) base = await this.#usable(pending);
+    for (let copies = 1; ; copies++) {
+      const [snapshot, before] = [await this.#snapshotOrPresent(), this.#missingOf(base)];
+      const { kept, isFull, unreadable } = await this.#send(snapshot, base);
+      const { damage, missing = NO_FILES, startsOver } = this.backup;
+      // The list had no room for all, and some of its files can be read again.
+      const needsWhole = startsOver === true || (before.count > before.files.length && missing.count < before.count);
+      const canImprove = needsWhole || missing.count === 0 || (!isFull && missing.count > Math.max(before.count, unreadable));
+      if (damage?.newest !== true || !canImprove || copies === COPIES_MAX || isPresent(snapshot))
+        return this.#result(snapshot, isFull, resumed);
+      base = needsWhole ? undefined : kept;
+    }
+  }
+
+  /** What a damaged state lacks is known only for the last one. */
+  async #usable(base: KeptState | undefined): Promise<KeptState | undefined> {
+    const { lastState, startsOver, damage } = this.backup;
+    if (base?.state.id === lastState) return startsOver === true ? undefined : base;
+    const damaged = damage === undefined ? [] : (await this.destination.points()).filter(({ point }) => damage.points.includes(point));
+    return damaged.some(({ state }) => state === base?.state.id) ? undefined : base;
+  }
+
+  #missingOf(base: KeptState | undefined): MissingFiles {
+    return (base?.state.id === this.backup.lastState && this.backup.missing) || NO_FILES;
+  }
+
+  async #result({ name, created }: Snapshot, isFull: boolean, resumed: boolean): Promise<RunResult> {
+    const { backup } = this;
+    const { damage, missing, risks = [] } = backup;
+    const lacks = incompleteOf(backup.path, [missing]);
+    if (damage?.newest === true && lacks.incomplete === undefined)
+      refuse('EBADMSG', 'the destination does not return the copy that it has accepted', '"ostraka backup check" has the details.');
+    if (damage?.newest === false)
+      this.#notes.add(`The backup is damaged: ${damageText(damage)}. ${damageRemedy({ ...backup, damage }, 'POOL')}`);
+    for (const { message } of risks) this.#notes.add(message);
+    const lastFailure = damage?.newest === true ? { at: damage.at, code: INCOMPLETE, message: damageText(damage) } : undefined;
+    await this.#verification.update({ lastFailure, checkFailed: undefined });
+    const copied = {
+      snapshot: name,
+      at: created.seconds,
+      sent_bytes: this.destination.sentBytes,
+      is_full: isFull,
+      resumed,
+      bucket_map: this.#mapMark,
+    };
+    return { ...copied, ...lacks, expired_points: this.#expired, repaired_objects: this.#repaired, notes: [...this.#notes] };
+  }
+
+  /** Completes an interrupted transfer. Returns false if it would only stand in the way of the present files. */
+  async #resume(pending: Snapshot, base: KeptState | undefined): Promise<boolean> {
+    try {
+      await this.#send(pending, base, true);
+      return true;
+    } catch (thrown) {
+      const isTooLarge = isErrno(thrown, 'ENOSPC') || isErrno(thrown, 'EDQUOT');
+      if (isErrno(thrown, 'ESTALE') || (isTooLarge && (await this.#hasShrunk(pending, base).catch(ignoreFailure)))) return false;
+      throw thrown;
+    }
+  }
+
+  async #hasShrunk(pending: Snapshot, base: KeptState | undefined): Promise<boolean> {
+    const bytesOf = async (snapshot: Snapshot): Promise<number> =>
+      (await (await this.#outgoing(snapshot, base)).measure(this.work.signal)).bytes;
+    const hasShrunk = (await bytesOf(await this.#takeSnapshot())) < SMALLER_SHARE * (await bytesOf(pending));
+    await this.#dropExcept(base?.snapshot, pending);
+    return hasShrunk;
+  }
+
+  #outgoing(snapshot: Snapshot, base?: KeptState): Promise<PoolOutgoing> {
+    const { site, backup } = this;
+    return site.mirrors.outgoing({
+      pool: site.id,
+      snapshot,
+      path: stored(backup.path),
+      since: base?.snapshot,
+      missing: this.#missingOf(base),
+    });
+  }
+
+  #isOwn(snapshot: Snapshot): boolean {
+    return this.#own.some(({ name, id = snapshot.id }) => name === snapshot.name && id === snapshot.id);
+  }
+
+  async #record(snapshots: Backup['snapshots']): Promise<void> {
+    await this.#verification.update({ snapshots });
+  }
+
+  /** A read-only pool may be out of date, or have a successor. Only the operator therefore makes its files the newest point (I14). */
+  async #snapshotOrPresent(): Promise<Snapshot> {
+    const { pool, clock } = this.site;
+    try {
+      return pool.readOnlyReason === undefined ? await this.#takeSnapshot() : refuse('EROFS', 'the pool is read-only');
+    } catch (thrown) {
+      const { code, message } = asOperatingError(thrown);
+      if (code !== 'EROFS' && code !== 'ENOSPC') throw thrown;
+      if (this.work.isScheduled === true) refuse(code, `${message}; "ostraka backup run" copies its files without a snapshot`);
+      this.#notes.add(`The present files were copied without a snapshot, and no point has expired: ${message}.`);
+      return presentFiles(clock.now());
+    }
+  }
+
+  /** The snapshot does not belong to the snapshot schedule, which therefore never deletes it. */
+  async #takeSnapshot(): Promise<Snapshot> {
+    const [{ snapshots }, { cluster }] = [this.site.pool.namespace, this.site];
+    const prefix = `backup-${this.backup.name}-`;
+    const name = prefix + timeName(this.site.clock.now().seconds, (each) => snapshots.get(prefix + each) !== undefined);
+    const earlier = this.#own;
+    this.work.signal.throwIfAborted();
+    await this.#record([...earlier, { name }]);
+    const [revision, ownership] = [await cluster?.mapRevision().catch(ignoreFailure), watchOwnership(this.site)];
+    const snapshot = await snapshots.create(name, false, 'index', true).catch(async (thrown: unknown) => {
+      if (isErrno(thrown, 'EEXIST')) await this.#record(earlier);
+      throw thrown;
+    });
+    await this.#record([...earlier, { name, id: snapshot.id, owned: cluster && ownership() }]);
+    this.#mapMark = cluster && `${revision}-${await cluster.mapRevision().catch(ignoreFailure)}`;
+    return snapshot;
+  }
+
+  async #dropExcept(...kept: readonly (Snapshot | undefined)[]): Promise<void> {
+    if (this.site.pool.readOnlyReason !== undefined) return;
+    const left = await dropOwnSnapshots(this.site, this.#own, kept);
+    if (left.length < this.#own.length) await this.#record(left);
+  }
+
+  /** Sends a snapshot, verifies the copy, and frees what is no longer needed. `unreadable` counts the files that the pool could not read. */
+  async #send(
+    snapshot: Snapshot,
+    base: KeptState | undefined,
+    isResumed = false,
+  ): Promise<{ kept: KeptState | undefined; isFull: boolean; unreadable: number }> {
+    const { site, backup, destination, work } = this;
+    // The directory may have been replaced since the base.
+    const increment = base && (await this.#outgoing(snapshot, base).catch(ignoreFailure));
+    const outgoing = increment ?? (await this.#outgoing(snapshot));
+    const { transfer } = outgoing;
+    const kept = (await site.states(backup.path)).find((each) => each.snapshot.id === snapshot.id);
+    const isFolder = isPresent(snapshot)
+      ? isDirectory((await rowAt(site.pool.namespace.metadataStore, stored(backup.path)))?.mode ?? 0)
+      : kept !== undefined;
+    if (!isFolder) refuse('ENOTDIR', `${shown(backup.path)} is not a directory any more`);
+    // A mirror has no changes of its own to return, and must not make its source read-only.
+    const isReturn = base?.isReceived === true && (await site.mirrors.at(stored(backup.path))) === undefined;
+    const keepsAll = site.pool.namespace.gate.undecided || isPresent(snapshot);
+    if (keepsAll && (await destination.canKeepAll?.()) === false)
+      this.#notes.add('The other machine still applies the --keep of its forced command, if it has one. Upgrade Ostraka there.');
+    const delivery: Delivery = {
+      ...{ transfer, force: work.force, isReturn, keepsAll, expiresOthers: backup.expiresOthers },
+      accounts: backup.accounts ? await this.#accounts() : undefined,
+      definitions: await definitionsFor(site, this.backup, snapshot, this.#notes),
+      keep: keepsAll ? undefined : backup.keep,
+    };
+    const sentBefore = destination.sentBytes;
+    let { missing } = outgoing;
+    try {
+      const delivered = await pump(outgoing, await destination.incoming(delivery), 'sending', work);
+      this.#count(delivered);
+      missing = delivered.missing ?? missing;
+    } catch (thrown) {
+      const error = asOperatingError(thrown);
+      // A repository may have the base from another pool, or of a directory that was replaced.
+      if (error.code === 'ESTALE' && increment !== undefined && !isResumed && !isSshAddress(backup.target.address))
+        return this.#send(snapshot, undefined);
+      // A lower --keep is the way to make room.
+      if (error.code === 'ENOSPC') await this.#expire(delivery).catch(ignoreFailure);
+      // The destination has published the state, and only its answer was lost.
+      if (error.code !== 'EALREADY') throw error;
+    }
+    const times = { at: snapshot.created.seconds, finished_at: site.clock.now().seconds };
+    const report = { ...times, sent_bytes: destination.sentBytes - sentBefore, is_full: increment === undefined };
+    const older = base && (await this.#outgoing(base.snapshot).catch(ignoreFailure));
+    const sources = new Map([outgoing, older ?? outgoing].map((each) => [each.transfer.target.id, each.read]));
+    work.gauge.begin('checking');
+    // What the destination itself has lost may be missing from its older points too.
+    if (missing.count > Math.max(outgoing.missing.count, this.#missingOf(base).count))
+      await this.#verification.update({ suspects: this.backup.suspects ?? [] });
+    this.#repaired += await this.#verification.afterRun({ state: transfer.target.id, report, missing, sources });
+    // Nothing can continue from the present files, so the base stays.
+    if (!isPresent(snapshot)) await this.#dropExcept(snapshot);
+    await this.#expire(delivery);
+    return { kept, isFull: report.is_full, unreadable: outgoing.missing.count };
+  }
+
+  /** Lost secrets must not hold up the files. */
+  #accounts(): Promise<Buffer | undefined> {
+    return this.site.exportAccounts().catch((thrown: unknown) => {
+      this.#notes.add(`The accounts were left out, because ${asOperatingError(thrown).message}.`);
+      return undefined;
+    });
+  }
+
+  async #expire(delivery: Delivery): Promise<void> {
+    if (this.site.pool.namespace.gate.undecided)
+      return void this.#notes.add('Nothing expires until the recovery of this pool is accepted.');
+    this.work.gauge.begin('expiring');
+    try {
+      this.#count(await this.destination.expire(delivery, this.backup));
+      await this.#verification.afterExpiry();
+    } catch (thrown) {
+      const { code, message, hint } = asOperatingError(thrown);
+      throw new OperatingError(code, `the copy has arrived, but older points could not expire: ${message}`, { hint });
+    }
+  }
+
+  #count({ expired, notes }: { readonly expired: number; readonly notes: readonly string[] }): void {
+    this.#expired += expired;
+    for (const note of notes) this.#notes.add(note);
+  }
+}
+
+/** Deletes a backup's snapshots, except the given ones, and returns those that are left. */
+export async function dropOwnSnapshots(
+  site: Site,
+  own: Backup['snapshots'],
+  kept: readonly (Snapshot | undefined)[],
+): Promise<Backup['snapshots']> {
+  const left: Backup['snapshots'][number][] = [];
+  for (const { name, id = site.pool.namespace.snapshots.get(name)?.id, owned } of own)
+    if (id !== undefined && (kept.some((each) => each?.id === id) || !(await site.dropSnapshot({ name, id }))))
+      left.push({ name, id, ...(owned && { owned }) });
+  return left;
+}

@@ -1,0 +1,427 @@
+/**
+ * Keeps the backups of a pool and runs them by their schedules. All work on copies passes through `perform`, so that the daemon can end it.
+ * One piece of work at a time has a backup to itself: a run, a check, or a change of its definition.
+ */
+import { Mutex } from '../../base/async/mutex.js';
+import { asOperatingError, ignoreFailure, isErrno, OperatingError, refuse, orElse } from '../../base/errors.js';
+import { backoffMs } from '../../base/tasks/backoff.js';
+import type { Task, TaskStatus } from '../../base/tasks/task.js';
+import { isDirectoryAddress } from '../../data/disk/object/directory-address.js';
+import { SUSPECTS_MAX } from './limits.js';
+import { cancelled } from './transfer/pump.js';
+import type { RepositoryHeader } from './repository/api.js';
+import { BACKUPS_MAX } from '../../pool/limits.js';
+import type { BackupReport, CopiesReport, CopiesReporter } from './backup-report.js';
+import { BackupRun, dropOwnSnapshots } from './backup-run.js';
+import { type Backup, checkBackupName, Definitions, noSuchBackup, type DestinationAccess } from './definitions.js';
+import type { OpenPart } from './choose-parts.js';
+import { isSshAddress } from './ssh/address.js';
+import { Meter } from './meter.js';
+import { destinationsOverlap, openDestination, reconnecting, withDestination } from './open-destination.js';
+import { backupReport, checkResult, mirrorReport } from './reports.js';
+import { type CheckResult, INCOMPLETE, type RunResult } from './results.js';
+import { Site, type SiteOptions, type Work } from './site.js';
+import type { Delivered, Destination, DestinationOptions } from './destination.js';
+import { Verification } from './verification.js';
+import { partAddress } from './transfer/part-address.js';
+
+type Restored = Pick<RunResult, 'incomplete'>;
+
+/** The clock is polled, because a timer would miss its jumps and a suspended machine. */
+const POLL_MS = 5000;
+const RETRY = { firstMs: 15_000, maxMs: 900_000 };
+/** Each run holds some dozens of MiB. With two, a slow destination does not hold up all the others. */
+const SCHEDULED_RUNS_MAX = 2;
+/** A stored failure is cut to this length. */
+const MESSAGE_CHARACTERS_MAX = 2000;
+/** If a repository cannot be opened for one of these reasons, its address has answered without the backup. */
+const REPOSITORY_IS_GONE: readonly string[] = ['ENOENT', 'ENXIO', 'EXDEV', 'EBADMSG', 'ENOTEMPTY'];
+
+export type Settings = Pick<
+  Backup,
+  | 'name'
+  | 'target'
+  | 'whole'
+  | 'path'
+  | 'everySeconds'
+  | 'keep'
+  | 'limit'
+  | 'accounts'
+  | 'expiresOthers'
+  | 'parityPercent'
+  | 'verifySeconds'
+>;
+
+interface Performance extends Work {
+  readonly abort: AbortController;
+}
+
+/** A run is due once in each interval. The intervals are counted from 1970, so an hourly backup runs at the full hour. */
+function isDue({ everySeconds, lastGood, lastRunSeconds = lastGood?.at, lastFailure, damage }: Backup, nowSeconds: number): boolean {
+  if (everySeconds === undefined) return false;
+  // A retry would not find the files that the pool cannot read.
+  const needsRetry = lastFailure === undefined ? damage?.newest === true : lastFailure.code !== INCOMPLETE;
+  return lastRunSeconds === undefined || needsRetry || Math.floor(nowSeconds / everySeconds) !== Math.floor(lastRunSeconds / everySeconds);
+}
+
+export class BackupService implements CopiesReporter {
+  readonly site: Site;
+  readonly definitions: Definitions;
+  readonly #performing = new Map<Performance, Promise<unknown>>();
+  /** What has each backup to itself. */
+  readonly #owners = new Map<string, { readonly work: Performance; readonly ended: Promise<unknown> }>();
+  readonly #scheduled = new Set<string>();
+  readonly #retries = new Map<string, { readonly failures: number; readonly atMs: number }>();
+  readonly #adding = new Mutex();
+  readonly #task: Task;
+
+  constructor(options: SiteOptions) {
+    this.site = new Site(options);
+    this.definitions = new Definitions(options.pool.index, options.pool.secrets);
+    const tasks = options.pool.namespace.tasks.group(options);
+    // A pool that is read-only or undecided needs its copy most. Each run asks the gate before it lets points expire.
+    this.#task = tasks.add({
+      name: 'backup-schedule',
+      what: 'the backup schedule',
+      effect: 'reads',
+      everyMs: POLL_MS,
+      step: () => this.round(),
+    });
+    tasks.include(async () => (await this.#readable().catch(orElse([]))).map((backup) => this.#statusOf(backup)));
+  }
+
+  /** The status reports definitions that cannot be read. */
+  async #readable(): Promise<Backup[]> {
+    const all = await Promise.all((await this.definitions.names()).map((name) => this.definitions.get(name).catch(ignoreFailure)));
+    return all.filter((backup) => backup !== undefined);
+  }
+
+  #statusOf({ name, lastFailure, lastGood, damage }: Backup): TaskStatus {
+    const reason = lastFailure?.message ?? (damage?.newest === true ? 'the newest copy is damaged' : undefined);
+    const state = reason !== undefined ? 'failing' : this.#owners.has(name) ? 'running' : 'idle';
+    return { name: `backup/${name}`, what: 'a backup', state, succeededAt: lastGood?.at, reason };
+  }
+
+  /** Starts the schedules. Commands work without it. */
+  start(): void {
+    if (this.#task.stopped) this.site.mirrors.resume();
+    this.#task.start();
+  }
+
+  /** Ends all transfers, and waits until they have saved their progress. The service can be started again. */
+  async stop(): Promise<void> {
+    const why = 'the transfer was interrupted, because the daemon is stopping or restarting';
+    for (const { abort } of this.#performing.keys()) abort.abort(new OperatingError('ECANCELED', why, { hint: 'Run the command again.' }));
+    await Promise.all([this.#task.stop(), this.site.mirrors.pause(), ...this.#performing.values()]);
+  }
+
+  /** @param connection ends the work when it aborts */
+  perform<T>(connection: AbortSignal | undefined, act: (work: Performance) => Promise<T>, gauge = new Meter(this.site.clock)): Promise<T> {
+    const abort = new AbortController();
+    const work = { clock: this.site.clock, gauge, signal: abort.signal, abort };
+    const end = (): void => abort.abort(cancelled('the command has ended'));
+    const run = async (): Promise<T> => {
+      if (this.#task.stopped || connection?.aborted === true) throw cancelled('the daemon is stopping or restarting');
+      return act(work);
+    };
+    connection?.addEventListener('abort', end);
+    const result = run().finally(() => {
+      connection?.removeEventListener('abort', end);
+      this.#performing.delete(work);
+    });
+    this.#performing.set(work, result.catch(ignoreFailure));
+    return result;
+  }
+
+  /** @param interrupts ends the present owner's work, instead of waiting for it */
+  async #own<T>(name: string, work: Performance, interrupts: boolean, act: () => Promise<T>): Promise<T> {
+    const aborted = new Promise((resolve) => work.signal.addEventListener('abort', resolve));
+    for (let owner; (owner = this.#owners.get(name)) !== undefined;) {
+      work.signal.throwIfAborted();
+      if (interrupts) owner.work.abort.abort(cancelled(`the backup "${name}" is being changed or removed`));
+      work.gauge.follows = owner.work.gauge;
+      await Promise.race([owner.ended, aborted]);
+      work.gauge.follows = undefined;
+    }
+    work.signal.throwIfAborted();
+    const result = act().finally(() => this.#owners.delete(name));
+    this.#owners.set(name, { work, ended: result.catch(ignoreFailure) });
+    return result;
+  }
+
+  #report(backup: Backup): BackupReport {
+    return backupReport(backup, this.site.clock.now().seconds, this.#owners.get(backup.name)?.work.gauge.report() ?? null);
+  }
+
+  async reports(): Promise<CopiesReport> {
+    const [backups, replicas] = [await this.definitions.all(), await this.site.mirrors.all()];
+    return { backups: backups.map((backup) => this.#report(backup)), replicas: replicas.map(mirrorReport) };
+  }
+
+  withDestination<T>(
+    access: DestinationAccess,
+    limit: number | undefined,
+    work: Omit<DestinationOptions, 'random'>,
+    use: (destination: Destination) => Promise<T>,
+  ): Promise<T> {
+    return withDestination(access, { ...work, random: this.site.random, limit }, use);
+  }
+
+  #withDestinationOf<T>({ target, limit, parityPercent }: Backup, work: Work, use: (destination: Destination) => Promise<T>): Promise<T> {
+    return this.withDestination(target, limit, { ...work, parityPercent }, use);
+  }
+
+  /** Works like `withDestination`, for a restore. Damage at the destination of one of this pool's backups goes on record. */
+  readFrom<T extends Restored>(
+    access: DestinationAccess,
+    limit: number | undefined,
+    work: Work,
+    use: (destination: Destination) => Promise<T>,
+  ): Promise<T> {
+    return this.#noteDamage(access, work, (opened) =>
+      this.withDestination(access, limit, work, (destination) => {
+        opened.push(destination);
+        return use(destination);
+      }),
+    );
+  }
+
+  /** Works like `readFrom`, for the backup of a whole cluster at `access`. Only the damage in this partition's part goes on record. */
+  readFromParts<T extends Restored>(
+    access: DestinationAccess,
+    whole: string,
+    limit: number | undefined,
+    work: Work,
+    use: (open: OpenPart) => Promise<T>,
+  ): Promise<T> {
+    const { cluster, random } = this.site;
+    const part = (partition: number): DestinationAccess => ({ ...access, address: partAddress(whole, partition) });
+    return this.#noteDamage(part(cluster?.partition ?? 0), work, (opened) => {
+      const attempt = (): Promise<T> =>
+        use(async (partition) => {
+          const destination = await openDestination(part(partition), { ...work, random, limit });
+          if (partition === cluster?.partition) opened.push(destination);
+          return destination;
+        });
+      return isSshAddress(whole) ? reconnecting(work, attempt) : attempt();
+    });
+  }
+
+  async #noteDamage<T extends Restored>(access: DestinationAccess, work: Work, read: (opened: Destination[]) => Promise<T>): Promise<T> {
+    const opened: Destination[] = [];
+    let isIncomplete = false;
+    try {
+      const result = await read(opened);
+      isIncomplete = result.incomplete !== undefined;
+      return result;
+    } catch (thrown) {
+      isIncomplete = isErrno(thrown, 'EBADMSG');
+      throw thrown;
+    } finally {
+      const packs = opened.flatMap(({ suspects = [] }) => [...suspects]);
+      if (isIncomplete || packs.length > 0) await this.#suspect(access, { packs, isIncomplete }, work).catch(ignoreFailure);
+    }
+  }
+
+  async #suspect(
+    { key, address }: DestinationAccess,
+    { packs, isIncomplete }: { packs: string[]; isIncomplete: boolean },
+    work: Work,
+  ): Promise<void> {
+    const backup = (await this.definitions.all()).find(({ target }) => (target.key?.store ?? target.address) === (key?.store ?? address));
+    if (backup === undefined) return;
+    await this.definitions.update(backup.name, { suspects: [...new Set([...(backup.suspects ?? []), ...packs])].slice(0, SUSPECTS_MAX) });
+    // The restore must not wait for a run. The next one examines the suspects.
+    if (isIncomplete && !this.#owners.has(backup.name))
+      await this.perform(work.signal, (own) => this.check(backup.name, { latest: false, quick: true }, own), work.gauge);
+  }
+
+  /** Returns undefined for an empty prefix. For the address of a cluster's backup, it returns the header of partition 0. */
+  async repositoryHeader(access: DestinationAccess, work: Work): Promise<RepositoryHeader | undefined> {
+    const [{ findRepository }, { repositoryOptions }] = await Promise.all([
+      import('./repository/open-repository.js'),
+      import('./repository-destination.js'),
+    ]);
+    return (await findRepository(repositoryOptions(access, { ...work, random: this.site.random }))).header;
+  }
+
+  /**
+   * Stores a backup once its destination has answered.
+   * @param header creates the repository
+   * @param replaces changes an existing backup, which keeps its base if its destination and path stay
+   */
+  add(settings: Settings, header: RepositoryHeader | undefined, replaces: boolean, work: Performance): Promise<BackupReport> {
+    const { name, target, path } = settings;
+    checkBackupName(name);
+    return this.#adding.enqueue(async () => {
+      const all = await this.definitions.all();
+      const others = all.filter((each) => each.name !== name);
+      if (others.length < all.length && !replaces)
+        refuse('EEXIST', `the backup "${name}" exists`, 'To change it, give all its options with --replace.');
+      if (others.length >= BACKUPS_MAX) refuse('E2BIG', `a pool has at most ${BACKUPS_MAX} backups`);
+      const rival = others.find((each) => destinationsOverlap(each.target.address, target.address));
+      if (rival !== undefined)
+        refuse('EEXIST', `the backup "${rival.name}" already uses this address`, 'Give each backup a directory or a prefix of its own.');
+      await this.#create(settings, header, work);
+      await this.withDestination(target, undefined, work, (opened) => opened.points());
+      return this.#own(name, work, true, async () => {
+        const old = (await this.definitions.all()).find((each) => each.name === name);
+        const isSame =
+          old?.path.join('/') === path.join('/') && (old.target.key?.store ?? old.target.address) === (target.key?.store ?? target.address);
+        const backup = {
+          ...(isSame ? old : { createdSeconds: this.site.clock.now().seconds, snapshots: old?.snapshots ?? [] }),
+          ...settings,
+        };
+        await this.definitions.put(backup);
+        this.#retries.delete(name);
+        return backupReport(backup, this.site.clock.now().seconds, null);
+      });
+    });
+  }
+
+  /** Creates a repository with `header`. The further partitions of a cluster make theirs like that of partition 0. */
+  async #create({ target, whole }: Pick<Backup, 'target' | 'whole'>, header: RepositoryHeader | undefined, work: Work): Promise<void> {
+    const follows = whole !== undefined && target.key !== undefined && this.site.cluster?.partition !== 0;
+    if (header === undefined && !follows) return;
+    const [{ createRepository, createSibling }, { repositoryOptions }] = await Promise.all([
+      import('./repository/open-repository.js'),
+      import('./repository-destination.js'),
+    ]);
+    const options = repositoryOptions(target, { ...work, random: this.site.random });
+    if (follows) await createSibling(options, target.key, partAddress(whole, 0));
+    else if (header !== undefined) await createRepository(options, header, undefined, whole);
+  }
+
+  /** Ends the work on a backup, and lets `act` change it. */
+  change<T>(name: string, work: Performance, act: (backup: Backup) => Promise<T>): Promise<T> {
+    return this.#own(name, work, true, async () => act(await this.definitions.get(name)));
+  }
+
+  /** Removes a backup and its snapshots, but nothing at its destination. Returns the snapshots that stay. */
+  remove(name: string, keepsSnapshots: boolean, work: Performance): Promise<string[]> {
+    return this.#own(name, work, true, async () => {
+      if (!(await this.definitions.names()).includes(name)) noSuchBackup(name);
+      // A definition that cannot be read must be removable too.
+      const own = (await this.definitions.get(name).catch(ignoreFailure))?.snapshots ?? [];
+      const left = await dropOwnSnapshots(this.site, own, keepsSnapshots ? this.site.pool.namespace.snapshots.all() : []);
+      await this.definitions.delete(name);
+      this.#retries.delete(name);
+      return left.map((snapshot) => snapshot.name);
+    });
+  }
+
+  run(name: string, force: boolean, work: Performance, isScheduled = false): Promise<RunResult> {
+    const { site, definitions } = this;
+    return this.#own(name, work, false, async () => {
+      const backup = await definitions.get(name);
+      let isOpen = false;
+      try {
+        if (backup.lastState === undefined) await this.#create(backup, undefined, work);
+        const result = await this.#withDestinationOf(backup, work, async (destination) => {
+          isOpen = true;
+          return new BackupRun(site, definitions, await definitions.get(name), destination, { ...work, force, isScheduled }).run();
+        });
+        this.#retries.delete(name);
+        site.log('info', 'a backup has run', { name, snapshot: result.snapshot, sentBytes: result.sent_bytes });
+        return result;
+      } catch (thrown) {
+        const { code, message } = asOperatingError(thrown);
+        if (work.signal.aborted) throw asOperatingError(work.signal.reason);
+        const failures = (this.#retries.get(name)?.failures ?? 0) + 1;
+        const pauseMs = Math.min(backoffMs(RETRY, failures), 1000 * (backup.everySeconds ?? Infinity));
+        this.#retries.set(name, { failures, atMs: site.clock.monotonicMs() + pauseMs });
+        site.log('error', `a backup has failed: ${message}`, { name, code });
+        await this.#recordFailure(backup, { code, message }, isOpen, false);
+        throw thrown;
+      }
+    });
+  }
+
+  /** @param isOpen the destination has answered with this backup's repository */
+  async #recordFailure(
+    backup: Backup,
+    { code, message }: Pick<OperatingError, 'code' | 'message'>,
+    isOpen: boolean,
+    isCheck: boolean,
+  ): Promise<void> {
+    const at = this.site.clock.now().seconds;
+    const isUnplugged = code === 'ENXIO' && isDirectoryAddress(backup.target.address);
+    const isGone = !isOpen && !isUnplugged && REPOSITORY_IS_GONE.includes(code) && backup.lastState !== undefined;
+    const fields = {
+      lastFailure: { at, code, message: `${isCheck ? 'the check has failed: ' : ''}${message}`.slice(0, MESSAGE_CHARACTERS_MAX) },
+      checkFailed: isCheck && (backup.lastFailure === undefined || backup.checkFailed === true),
+      ...(isGone && { lastGood: undefined, damage: { at, newest: true, files: null, points: [], unrepaired_objects: 0 } }),
+    };
+    await this.definitions.update(backup.name, fields).catch(ignoreFailure);
+  }
+
+  /** A pool that is read-only can check its backup too, but keeps the record only in memory. */
+  #verification(backup: Backup, destination: Destination): Verification {
+    return new Verification(this.site, destination, backup, (fields) => this.definitions.update(backup.name, fields).catch(ignoreFailure));
+  }
+
+  check(name: string, how: Parameters<Verification['onRequest']>[0], work: Performance): Promise<CheckResult> {
+    return this.#own(name, work, false, async () => {
+      const backup = await this.definitions.get(name);
+      let isOpen = false;
+      return this.#withDestinationOf(backup, work, async (destination) => {
+        isOpen = true;
+        work.gauge.begin('checking');
+        const verification = this.#verification(backup, destination);
+        const verdict = await verification.onRequest(how);
+        if (backup.checkFailed === true) await verification.update({ lastFailure: undefined, checkFailed: undefined });
+        return checkResult(backup, verdict);
+      }).catch(async (thrown: unknown) => {
+        if (!work.signal.aborted) await this.#recordFailure(backup, asOperatingError(thrown), isOpen, true);
+        throw thrown;
+      });
+    });
+  }
+
+  /** Removes points from a backup's repository. The last copy and the last good one stay. */
+  forget(name: string, named: readonly string[] | 'damaged', work: Performance): Promise<Delivered> {
+    return this.#own(name, work, false, async () => {
+      const backup = await this.definitions.get(name);
+      return this.#withDestinationOf(backup, work, async (destination) => {
+        if (destination.forget === undefined)
+          refuse('ENOTSUP', 'the points of this backup are snapshots of the other pool', 'Delete them there.');
+        if (this.site.pool.namespace.gate.undecided) refuse('EBUSY', 'no point is removed until the recovery of this pool is accepted');
+        const verification = this.#verification(backup, destination);
+        // What was missing at the last check may be back.
+        const { damaged, mayReturn } = await verification.onRequest({ latest: false, quick: true });
+        if (named === 'damaged' && mayReturn === true)
+          refuse(
+            'EBUSY',
+            'the store refuses to serve some objects, so it is unknown whether their points are lost',
+            '"ostraka backup check" shows its answers. To remove a point all the same, give its number.',
+          );
+        const { lastState, goodState } = verification.backup;
+        const kept = (await destination.points())
+          .filter(({ state }) => state === lastState || state === goodState)
+          .map(({ point }) => point);
+        const points = named === 'damaged' ? damaged.map(({ point }) => point).filter((point) => !kept.includes(point)) : named;
+        if (points.some((point) => kept.includes(point)))
+          refuse('EBUSY', 'the last copy and the last good copy cannot be removed', 'Run the backup first.');
+        const result = await destination.forget(points);
+        await verification.afterExpiry();
+        return result;
+      });
+    });
+  }
+
+  /** Starts the runs that are due, the longest overdue first. */
+  async round(): Promise<void> {
+    const { clock } = this.site;
+    const busy = new Set(this.#owners.keys());
+    const due = (await this.#readable()).filter((backup) => isDue(backup, clock.now().seconds));
+    const triedAt = ({ lastFailure, lastGood }: Backup): number => lastFailure?.at ?? lastGood?.at ?? 0;
+    for (const { name } of due.sort((a, b) => triedAt(a) - triedAt(b))) {
+      const mustWait = busy.has(name) || this.#owners.has(name) || clock.monotonicMs() < (this.#retries.get(name)?.atMs ?? 0);
+      if (mustWait || this.#scheduled.size >= SCHEDULED_RUNS_MAX) continue;
+      this.#scheduled.add(name);
+      void this.perform(undefined, (work) => this.run(name, false, work, true))
+        .catch(ignoreFailure)
+        .finally(() => this.#scheduled.delete(name));
+    }
+  }
+}

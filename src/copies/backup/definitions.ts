@@ -1,0 +1,168 @@
+/** Stores each backup of a pool, with the results of its runs, as JSON in a row of the index. */
+import * as v from 'valibot';
+import type { StoredSecrets } from '../../base/crypto/stored-secrets.js';
+import { DecodeError } from '../../base/data/bytes.js';
+import { count, flag, type Infer, integer, text, texts } from '../../base/data/schemas.js';
+import { isErrno, refuse } from '../../base/errors.js';
+import type { IndexStore } from '../../metadata/index/api/index-store.js';
+import { BACKUP_PREFIX, backupKey, backupRange, decodeSetting, encodeSetting, parseSettingKey } from '../../metadata/index/schema/pool-rows.js';
+import { missingFilesSchema } from '../../engine/namespace/api/missing-files.js';
+import type { BackupScope } from '../../engine/partitioning/ranges/bucket-backups.js';
+import { isSshAddress } from './ssh/address.js';
+import { findingsSchema, repositoryKeySchema } from './repository/api.js';
+import { PERIODS } from '../../pool/jobs/snapshot-schedule.js';
+import { BACKUPS_MAX, SCHEDULE_COUNT_MAX } from '../../pool/limits.js';
+import { sealedDestination } from '../../pool/secrets/plain-rows.js';
+import { ownedSchema } from './part-record.js';
+import { damageSchema, failureSchema, goodCopySchema, riskSchema } from './backup-report.js';
+
+export const keepSchema = v.strictObject(v.entriesFromList(PERIODS, v.optional(integer(0, SCHEDULE_COUNT_MAX), 0)));
+
+const secret = v.pipe(text, v.nonEmpty(), v.maxLength(4096));
+export const credentialsSchema = v.object({ accessKeyId: secret, secretAccessKey: secret, sessionToken: v.optional(secret) });
+
+/** A destination, and what opens it if it is a repository. `key` and `credentials` are secret. */
+export const accessSchema = v.object({ address: text, key: v.optional(repositoryKeySchema), credentials: v.optional(credentialsSchema) });
+const secretsSchema = v.pipe(text, v.parseJson(), v.omit(accessSchema, ['address']));
+
+/** In a row, `sealed` replaces the secrets. It is left in a backup that was read only if the pool cannot open it. */
+const destinationSchema = v.object({ ...accessSchema.entries, sealed: v.optional(text) });
+export type DestinationAccess = Infer<typeof destinationSchema>;
+
+/** It keeps the fields that a later release has added. */
+const backupSchema = v.looseObject({
+  name: text,
+  target: destinationSchema,
+  /** The address of the backup of a whole cluster, below which the target lies. */
+  whole: v.optional(text),
+  path: texts,
+  everySeconds: v.optional(integer(1)),
+  keep: v.optional(keepSchema),
+  limit: v.optional(integer(1)),
+  /** In both, 0 means off. Without them, the defaults apply. */
+  parityPercent: v.optional(integer(0, 50)),
+  verifySeconds: v.optional(integer(0)),
+  accounts: flag,
+  expiresOthers: flag,
+  createdSeconds: count,
+  /** The snapshots that the runs have taken and not deleted. A name is recorded before its snapshot exists, and the id afterwards. */
+  snapshots: v.array(v.object({ name: text, id: v.optional(count), owned: v.optional(ownedSchema) })),
+  lastGood: v.optional(goodCopySchema),
+  /** The id of the last state that was found complete. It does not expire. */
+  goodState: v.optional(text),
+  /** The id and the time of the state that was copied last, and what the destination lacks of it. */
+  lastState: v.optional(text),
+  lastRunSeconds: v.optional(count),
+  missing: v.optional(missingFilesSchema),
+  damage: v.optional(damageSchema),
+  risks: v.optional(v.array(riskSchema)),
+  findings: v.optional(findingsSchema),
+  /** A restore has met damage since the last check. In a repository, it lies in these packs. */
+  suspects: v.optional(texts),
+  /** When everything was last read back, and the start and the progress of the next round. */
+  verifiedSeconds: v.optional(count),
+  verifying: v.optional(v.object({ since: count, share: v.number() })),
+  /** `lastFailure` is that of a check. */
+  checkFailed: v.optional(flag),
+  lastFailure: v.optional(failureSchema),
+  /** The next copy must not rely on the last, which a check has found damaged. */
+  startsOver: v.optional(flag),
+});
+export type Backup = Infer<typeof backupSchema>;
+
+function parse(name: string, value: Uint8Array): Backup {
+  const parsed = v.safeParse(v.pipe(text, v.parseJson(), backupSchema), decodeSetting(value));
+  if (!parsed.success) throw new DecodeError(`the definition of the backup "${name}" cannot be read`);
+  return parsed.output;
+}
+
+function decode(name: string, value: Uint8Array, secrets: StoredSecrets): Backup {
+  const stored = parse(name, value);
+  const { sealed, ...target } = stored.target;
+  try {
+    return sealed === undefined ? stored : { ...stored, target: { ...target, ...v.parse(secretsSchema, secrets.open(sealed)) } };
+  } catch (error) {
+    if (isErrno(error, 'ENOKEY')) return stored;
+    throw error;
+  }
+}
+
+/** The name becomes part of a key and of the names of snapshots. @throws OperatingError EINVAL */
+export function checkBackupName(name: string): void {
+  if (!/^[A-Za-z\d][\w.-]{0,63}$/.test(name))
+    refuse(
+      'EINVAL',
+      'the name of the backup is not valid',
+      'Begin with a letter or a digit, and use at most 64 of those, dots, dashes and underscores.',
+    );
+}
+
+export function noSuchBackup(name: string): never {
+  refuse('ENOENT', `there is no backup "${name}"`, '"ostraka backup list POOL" shows the backups.');
+}
+
+/** Returns what the move of a bucket must know of each backup. @throws DecodeError */
+export async function backupScopes(index: Pick<IndexStore, 'scan'>): Promise<BackupScope[]> {
+  return (await index.scan(backupRange(BACKUPS_MAX))).map(({ key, value }) => {
+    const { name, path, everySeconds, target } = parse(parseSettingKey(key).slice(BACKUP_PREFIX.length), value);
+    return { name, path, isScheduled: everySeconds !== undefined, hasReplica: isSshAddress(target.address) };
+  });
+}
+
+export class Definitions {
+  /** What runs and checks have found while the index was read-only, by backup. The next update stores it. */
+  readonly #unsaved = new Map<string, Partial<Backup>>();
+
+  constructor(
+    private readonly index: Pick<IndexStore, 'get' | 'scan' | 'transact' | 'durable' | 'writable'>,
+    private readonly secrets: StoredSecrets,
+  ) {}
+
+  async names(): Promise<string[]> {
+    return (await this.index.scan(backupRange(BACKUPS_MAX))).map(({ key }) => parseSettingKey(key).slice(BACKUP_PREFIX.length));
+  }
+
+  /** @throws DecodeError */
+  async all(): Promise<Backup[]> {
+    const rows = await this.index.scan(backupRange(BACKUPS_MAX));
+    return rows.map(({ key, value }) => this.#decode(parseSettingKey(key).slice(BACKUP_PREFIX.length), value));
+  }
+
+  #decode(name: string, value: Buffer): Backup {
+    return { ...decode(name, value, this.secrets), ...this.#unsaved.get(name) };
+  }
+
+  /** @throws OperatingError ENOENT, DecodeError */
+  async get(name: string): Promise<Backup> {
+    checkBackupName(name);
+    return this.#decode(name, (await this.index.get(backupKey(name))) ?? noSuchBackup(name));
+  }
+
+  /** Like every change, it resolves when it is durable. */
+  async put(backup: Backup): Promise<void> {
+    const { key, credentials } = backup.target;
+    const hasSecrets = key?.master !== undefined || credentials !== undefined;
+    const destination = (hasSecrets ? sealedDestination(backup.target, await this.secrets.sealer()) : undefined) ?? backup.target;
+    await this.index.transact((tx) => tx.put(backupKey(backup.name), encodeSetting(JSON.stringify({ ...backup, target: destination }))));
+    this.#unsaved.delete(backup.name);
+    await this.index.durable();
+  }
+
+  /** It leaves the destination as it is stored, so a run does not depend on the disks taking a share of the key for secrets. */
+  async update(name: string, fields: Partial<Backup> & { readonly target?: never }): Promise<void> {
+    const all = { ...this.#unsaved.get(name), ...fields };
+    if (!this.index.writable) return void this.#unsaved.set(name, all);
+    await this.index.transact(async (tx) => {
+      const stored = parse(name, (await tx.get(backupKey(name))) ?? noSuchBackup(name));
+      tx.put(backupKey(name), encodeSetting(JSON.stringify({ ...stored, ...all })));
+    });
+    this.#unsaved.delete(name);
+    await this.index.durable();
+  }
+
+  async delete(name: string): Promise<void> {
+    await this.index.transact((tx) => tx.delete(backupKey(name)));
+    this.#unsaved.delete(name);
+    await this.index.durable();
+  }
+}

@@ -1,0 +1,100 @@
+/** The sizes and bounds of backups, each with the reason for its value. A repository's reader depends on none of the writer's choices. */
+import { KiB, MiB } from '../../base/limits.js';
+
+/** A pack is closed at this stored size. A PUT then costs far less than a month of its storage, and three packs fit in memory. */
+export const PACK_BYTES = 8 * MiB;
+/** Content that compresses very well closes a pack at this size, which keeps its index within the first read. */
+export const PACK_CONTENT_BYTES = 64 * MiB;
+/** A transfer goes on under another prefix after this many packs. In a directory on FAT32, about 20,000 fit. */
+export const PREFIX_PACKS = 4096;
+/** The packs that are uploaded while the next is filled. */
+export const UPLOADS_MAX = 2;
+/** A frame is the unit of compression and of reading. Data gets the codec's largest, and a tree smaller ones for its scattered reads. */
+export const DATA_FRAME_BYTES = 64 * KiB;
+export const TREE_FRAME_BYTES = 16 * KiB;
+/** The content of one call to the codec's threads, and the calls at a time for one pack. */
+export const ENCODE_BYTES = 1 * MiB;
+export const ENCODES_MAX = 4;
+/** zstd's own default. */
+export const COMPRESSION_LEVEL = 3;
+/** The first read of a pack, which nearly always holds its index. */
+export const INDEX_READ_BYTES = 4 * KiB;
+/** No record or index is larger. The size is read before it can be authenticated. */
+export const BLOCK_BYTES_MAX = 32 * MiB;
+
+/** A changed file rewrites a leaf and its ancestors, so they are small. */
+export const TREE_NODE_BYTES = 2 * KiB;
+/** The children of one branch that are updated at a time. */
+export const MERGE_WIDTH = 8;
+/** The changed rows that gather before they are merged into the tree. Sorting them takes about ten milliseconds. */
+export const EDITS_MAX = 16_384;
+export const EDIT_BYTES_MAX = 4 * MiB;
+/** The caches of a reader. A decoded node takes about four times its bytes. */
+export const INDEX_CACHE_BYTES = 8 * MiB;
+export const FRAME_CACHE_BYTES = 8 * MiB;
+export const NODE_CACHE_BYTES = 2 * MiB;
+/** A reader that moves through a tree's pack fetches up to this many frames at once. */
+export const READ_AHEAD_FRAMES = 32;
+
+/** A checkpoint follows when this share of the transfer so far has been added again, but at least one pack and at most the given bytes. */
+export const CHECKPOINT_SHARE = 1 / 8;
+export const CHECKPOINT_BYTES_MAX = 1024 * MiB;
+/** It also follows after this time, for a slow sender. */
+export const CHECKPOINT_MS = 60_000;
+
+/** The requests at a time, which hide the latency of a distant store. */
+export const REQUESTS_MAX = 16;
+/** The content of one GET, and of all that run at a time. */
+export const READ_BYTES = 2 * MiB;
+export const READING_BYTES_MAX = 12 * MiB;
+/** Two ranges share a GET if no more than this lies between them. */
+export const READ_GAP_BYTES = 64 * KiB;
+/** A restore fetches the data of this many changes, or READ_BYTES, together. It keeps a few such windows ahead. */
+export const WINDOW_CHANGES = 2048;
+export const WINDOWS_AHEAD = 4;
+/** The entries of a directory whose nodes are fetched together. */
+export const ENTRIES_AT_ONCE = 4096;
+
+/** The ranges that one pass of marking holds, about 30 MiB. A larger repository takes several passes. */
+export const MARKS_MAX = 1_000_000;
+/** What a marked pack costs, in ranges. */
+export const PACK_MARKS = 8;
+/** The nodes that a pass remembers, so that it reads the shared parts of the trees once. Half of the room is kept for branches. */
+export const VISITED_MAX = 400_000;
+/** A pack is rewritten once this share of it is dead. Freeing a byte then uploads little more than two. */
+export const DEAD_SHARE = 0.3;
+export const THOROUGH_DEAD_SHARE = 0.02;
+/** Less than this is not worth three requests. */
+export const DEAD_BYTES_MIN = 32 * KiB;
+/** A sweep reads every tree. Above this many nodes and MiB of content, it runs only once in the interval. */
+export const QUICK_SWEEP_ITEMS = 5000;
+export const SWEEP_INTERVAL_SECONDS = 86_400;
+/** Retention is extended by this share more than needed, so that most transfers extend only their own packs. */
+export const RETENTION_SLACK = 0.5;
+/** The share of the retention that allows for the time of the extension, and for a store whose clock is ahead. */
+export const RETENTION_MARGIN = 0.1;
+/** The problems that a check lists, and the damaged packs whose ranges it remembers. */
+export const PROBLEMS_MAX = 100;
+export const DAMAGED_PACKS_MAX = 100_000;
+/** A check names the missing files of this many points, the newest first. */
+export const NAMED_POINTS_MAX = 4;
+/** The damaged packs that a backup remembers from one check to the next, in one row of the index. */
+export const SUSPECTS_MAX = 1000;
+
+/** The default parity of new packs. */
+export const PARITY_PERCENT = 5;
+/** The copies of each record, and of each pack with nodes of trees. */
+export const METADATA_COPIES = 2;
+/** The packs that are read whole at a time, and the memory for the damaged ones that a reader keeps. */
+export const INSPECTIONS_MAX = 3;
+export const DAMAGED_CACHE_BYTES = 48 * MiB;
+/** No pack is larger, so the rest of a larger object is not read. */
+export const PACK_OBJECT_BYTES_MAX = 128 * MiB;
+/** The ranges of files that a repair collects in one scan of the trees, about 20 MiB. */
+export const REPAIR_PIECES_MAX = 100_000;
+
+/** A transfer outlasts the restart of a router or a server. Its pauses double from the first value to the second. */
+export const OUTAGE_MS_MAX = 600_000;
+export const OUTAGE_BACKOFF = { firstMs: 500, maxMs: 15_000 };
+/** An object counts as unreadable once the store has failed on it this often in a row, while it has served others in between. */
+export const UNREADABLE_ROUNDS = 5;

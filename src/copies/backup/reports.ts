@@ -1,0 +1,53 @@
+/** Describes backups and mirrors for the status. No secret of a definition gets into a report. */
+import type { Mirror } from '../../engine/namespace/api/mirrors.js';
+import { toText } from '../../engine/objects/keys.js';
+import type { BackupReport, MirrorReport, TransferProgress } from './backup-report.js';
+import type { Backup } from './definitions.js';
+import { type CheckResult, incompleteOf } from './results.js';
+import { formatKeep } from './retention.js';
+import type { Verdict } from './destination.js';
+import { VERIFY_SECONDS } from './verification.js';
+
+export function backupReport(backup: Backup, nowSeconds: number, running: TransferProgress | null): BackupReport {
+  const { everySeconds = null, keep, createdSeconds, lastGood = null } = backup;
+  return {
+    name: backup.name,
+    target: backup.target.address,
+    ...(backup.whole !== undefined && { cluster_target: backup.whole }),
+    path: `/${backup.path.join('/')}`,
+    every_seconds: everySeconds,
+    keep: keep === undefined ? null : formatKeep(keep),
+    limit_bytes_per_second: backup.limit ?? null,
+    created_at: createdSeconds,
+    last_good: lastGood,
+    last_failure: backup.lastFailure ?? null,
+    overdue: everySeconds !== null && nowSeconds - (lastGood?.at ?? createdSeconds) > 2 * everySeconds,
+    running,
+    damage: backup.damage ?? null,
+    risks: backup.risks ?? [],
+    verified_at: backup.verifiedSeconds ?? null,
+    verify_every_seconds: (backup.verifySeconds ?? VERIFY_SECONDS) || null,
+  };
+}
+
+export function checkResult({ path }: Backup, { points, readBytes, problems, damaged, repaired, risks }: Verdict): CheckResult {
+  const summary = damaged.length === 0 ? [] : [`These points do not restore completely: ${damaged.map(({ point }) => point).join(', ')}.`];
+  const messages = (isCertain: boolean): string[] => risks.filter(({ certain }) => certain === isCertain).map(({ message }) => message);
+  return {
+    ...{ points, read_bytes: readBytes, repaired_objects: repaired, notes: messages(false) },
+    problems: [...problems, ...messages(true), ...summary],
+    damaged_points: damaged.map(({ point, missing }) => ({ point, ...incompleteOf(path, [missing]) })),
+  };
+}
+
+export function mirrorReport({ path, holds, receipt, failure }: Mirror): MirrorReport {
+  const origin = holds ?? receipt?.transfer;
+  return {
+    path: `/${toText(path.join('/'))}`,
+    source: origin === undefined ? null : { pool: origin.source, path: origin.path },
+    state_at: holds?.state.createdSeconds ?? null,
+    received_at: holds?.receivedSeconds ?? null,
+    transfer: receipt === undefined ? null : receipt.phase === 'staging' ? 'incomplete' : 'applying',
+    failure: failure ?? null,
+  };
+}

@@ -1,0 +1,177 @@
+/** A prefix in an S3 store as the destination of a backup. */
+import { refuse } from '../../base/errors.js';
+import { plural } from '../../base/plural.js';
+import type { FileRange, MissingFile } from '../../engine/namespace/api/missing-files.js';
+import type { Incoming, KeptState } from '../../engine/namespace/api/mirrors.js';
+import { throttleTo } from './transfer/pump.js';
+import type { Repository, Expiring, Findings, Point, RepositoryOptions } from './repository/api.js';
+import { openRepository } from './repository/open-repository.js';
+import { ignoreDamage } from './repository/packs/pack-reader.js';
+import type { Backup, DestinationAccess } from './definitions.js';
+import type { PointReport } from './results.js';
+import { expiredPoints } from './retention.js';
+import { stored } from './site.js';
+import type { CheckRequest, Delivered, Delivery, Download, Destination, DestinationOptions, Verdict } from './destination.js';
+
+export function repositoryOptions(
+  { address, credentials }: DestinationAccess,
+  { clock, random, signal, limit, gauge, parityPercent }: DestinationOptions,
+): RepositoryOptions {
+  return {
+    address,
+    credentials,
+    clock,
+    random,
+    signal,
+    parityPercent,
+    onRetry: gauge.onRetry,
+    throttle: limit === undefined ? undefined : throttleTo(limit, clock, signal),
+  };
+}
+
+export class RepositoryDestination implements Destination {
+  constructor(
+    private readonly repository: Repository,
+    private readonly options: DestinationOptions,
+  ) {}
+
+  static async open(access: DestinationAccess, options: DestinationOptions): Promise<RepositoryDestination> {
+    const key = access.key ?? refuse('EINVAL', 'the request for a repository needs the field "key"');
+    return new RepositoryDestination(await openRepository(repositoryOptions(access, options), key), options);
+  }
+
+  get sentBytes(): number {
+    return this.repository.traffic.sentBytes;
+  }
+
+  get suspects(): ReadonlySet<string> {
+    return this.repository.suspects;
+  }
+
+  async points(): Promise<PointReport[]> {
+    return (await this.repository.points()).map(({ number, state, source, bytes, addedBytes, nodes }) => {
+      return {
+        point: String(number),
+        state: state.id,
+        at: state.createdSeconds,
+        bytes,
+        added_bytes: addedBytes,
+        files: nodes,
+        pool: source,
+      };
+    });
+  }
+
+  /** A repository knows files by their inode numbers, which a received state has in common with no point. */
+  async standing(_states: unknown, own: readonly KeptState[]): ReturnType<Destination['standing']> {
+    const kept = new Set((await this.repository.points()).map(({ state }) => state.id));
+    return { base: own.findLast(({ state }) => kept.has(state.id)), interrupted: await this.repository.interrupted() };
+  }
+
+  async incoming({ transfer, accounts, definitions }: Delivery): Promise<Incoming<Delivered>> {
+    const incoming = await this.repository.incoming(transfer, { accounts, definitions });
+    return {
+      position: incoming.position,
+      copiesData: incoming.copiesData,
+      takesShares: incoming.takesShares,
+      add: (changes) => incoming.add(changes),
+      finish: (onProgress) => incoming.finish(onProgress).then(() => ({ expired: 0, notes: [] })),
+      close: () => incoming.close(),
+    };
+  }
+
+  /** A new pool must not expire the history of the machine that it replaces, unless the operator has said so. */
+  async expire(
+    { transfer, keep, expiresOthers }: Delivery,
+    { goodState, damage }: Pick<Backup, 'goodState' | 'damage'>,
+  ): Promise<Delivered> {
+    const all = await this.repository.points();
+    const own = all.filter(({ source }) => expiresOthers || source === transfer.source);
+    const old = expiredPoints(keep, own, ({ state }) => state.createdSeconds);
+    const good = own.findIndex(({ state }) => state.id === goodState);
+    // What the last copy lacks may be left only in a point before a whole copy, which therefore stays too.
+    const mayBeNeeded = (point: Point, at = own.indexOf(point)): boolean =>
+      at === good ||
+      (damage?.newest === true && (point.source !== transfer.source || (at > good && (point.isFull || own[at + 1]?.isFull === true))));
+    const { expired, notes } = await this.#remove(old.filter((point) => !mayBeNeeded(point)));
+    if (keep !== undefined && own.length < all.length)
+      notes.push(
+        `The repository keeps ${plural(all.length - own.length, 'point')} of other pools. Only a backup with --expire-others removes those.`,
+      );
+    return { expired, notes };
+  }
+
+  async download({ point }: PointReport, path: readonly string[], withAccounts: boolean): Promise<Download> {
+    const found =
+      (await this.repository.points()).find(({ number }) => String(number) === point) ?? refuse('ENOENT', 'the point has just expired');
+    const damaged: string[] = [];
+    const leaveOut =
+      (what: string) =>
+      (thrown: unknown): undefined => {
+        ignoreDamage(thrown);
+        damaged.push(what);
+      };
+    const accounts = withAccounts ? await this.repository.accounts(found).catch(leaveOut('(the accounts)')) : undefined;
+    const definitions = await this.repository.definitions(found).catch(leaveOut('(the quotas, classes and rules)'));
+    const barriers = await this.repository.barriers(found, stored(path));
+    return {
+      outgoing: await this.repository.outgoing(found, stored(path)),
+      accounts: async () => accounts,
+      definitions,
+      damaged,
+      barriers,
+    };
+  }
+
+  readFile({ point }: PointReport, file: MissingFile): Promise<FileRange | undefined> {
+    return this.repository.readFile(Number(point), file);
+  }
+
+  async check({ state, latest, quick, sources, ...how }: CheckRequest): Promise<Verdict> {
+    const { gauge } = this.options;
+    const all = await this.repository.points();
+    const numberOf = (id: string | undefined): number | undefined => all.findLast((each) => each.state.id === id)?.number;
+    const { damagedPoints, ...checked } = await this.repository.check({
+      ...how,
+      onlyFrom: latest === true ? (numberOf(state) ?? all.at(-1)?.number) : undefined,
+      readsData: quick !== true,
+      sources: sources && new Map([...sources].map(([id, read]) => [numberOf(id) ?? 0, read])),
+      onProgress: (done, total) => gauge.mirror({ done_bytes: done, total_bytes: total, fraction: total === 0 ? null : done / total }),
+    });
+    const damaged = damagedPoints.map(({ number, missing }) => {
+      return { point: String(number), missing, needsWholeCopy: missing?.files.some(({ range }) => range === undefined) ?? true };
+    });
+    const risks = (await this.repository.risks()).map(({ isCertain: certain, message }) => ({ certain, message }));
+    return { ...checked, damaged, risks };
+  }
+
+  findings(): Promise<Findings | undefined> {
+    return this.repository.findings();
+  }
+
+  async unreadablePoints(): Promise<string[]> {
+    return (await this.repository.unreadablePoints()).map(String);
+  }
+
+  async forget(points: readonly string[]): Promise<Delivered> {
+    const all = [...(await this.repository.points()), ...(await this.repository.unreadablePoints()).map((number) => ({ number }))];
+    const find = (point: string): Expiring =>
+      all.find(({ number }) => String(number) === point) ?? refuse('ENOENT', `the backup has no point "${point}"`);
+    return this.#remove(points.map(find));
+  }
+
+  async #remove(points: readonly Expiring[]): Promise<Delivered & { readonly notes: string[] }> {
+    const { removedPoints, retainedPoints, vanishedPoints, obstacle } = await this.repository.expire(points);
+    const notes = retainedPoints === 0 ? [] : [`Object Lock still retains ${plural(retainedPoints, 'point')} that should go.`];
+    if (vanishedPoints > 0) notes.push(`Something else has deleted ${plural(vanishedPoints, 'point')} from the repository.`);
+    if (obstacle !== undefined)
+      notes.push(
+        `No space is freed while ${obstacle}. Put it back, or remove the points that need it with "ostraka backup forget --damaged".`,
+      );
+    return { expired: removedPoints, notes };
+  }
+
+  async close(): Promise<void> {
+    this.repository.close();
+  }
+}

@@ -1,0 +1,20 @@
+/** Finds the directories of a point that keep users from a path in it. */
+import { ACCESS_ACL } from '../../../engine/namespace/api/acl.js';
+import { type Barriers, barrierOf } from '../../../engine/namespace/api/restore-plan.js';
+import { isOpenMode } from '../../../engine/namespace/tree/private-paths.js';
+import type { Tree } from './log.js';
+import type { RepositoryParts } from './parts.js';
+import { decodeAttributes, decodeLink, nameKey, ROW, rowKey } from './rows.js';
+
+/** @throws OperatingError, also if the point lacks the path */
+export async function readBarriers(store: RepositoryParts, { root, top }: Tree, path: readonly string[]): Promise<Barriers> {
+  const get = async (key: string): Promise<string | undefined> => (await store.trees.page(root, key, `${key}\0`)).values[0];
+  const found: string[] = [];
+  let id = top;
+  for (const name of path) {
+    const attributes = decodeAttributes((await get(rowKey(id, ROW.attributes))) ?? '');
+    if (!isOpenMode(attributes.mode) || (await get(rowKey(id, ROW.xattr, ACCESS_ACL))) !== undefined) found.push(barrierOf(attributes));
+    ({ id } = decodeLink(nameKey(id, name), (await get(nameKey(id, name))) ?? ''));
+  }
+  return found;
+}

@@ -1,0 +1,253 @@
+/**
+ * Finds out which points restore, and repairs what it can. A full check reads all that the points need. The check of a run examines the
+ * new packs, compares the listing of the others with its inventory, and reads a share of them. It reads the older trees only if one of
+ * these gives it a reason.
+ */
+import { inParallel } from '../../../base/async/in-parallel.js';
+import { plural } from '../../../base/plural.js';
+import { INSPECTIONS_MAX, NAMED_POINTS_MAX, PROBLEMS_MAX, REQUESTS_MAX, SUSPECTS_MAX } from '../limits.js';
+import type { Checked, CheckOptions, DamagedPoint, Findings, RepositoryHeader } from './api.js';
+import { DamagedPoints } from './damaged-points.js';
+import { headerProblems, repairHeader } from './header.js';
+import { Inventory } from './inventory.js';
+import { expectedPoints, type LogState, recordKey } from './log.js';
+import { Marks } from './marks.js';
+import { coversAll, type ListedPack, listPacks, type PackId, packPrefix, rangeBytes, type Ranges, runOf } from './packs/pack-format.js';
+import { hasWholeSize } from './packs/pack-reader.js';
+import type { RepositoryParts } from './parts.js';
+import { Repair, type Repaired } from './repair.js';
+
+/** In the progress, walking a node counts as much as reading this many bytes. */
+const NODE_BYTES = 2048;
+
+const NOTHING_KNOWN: Findings = { run: 0, digest: 0, bytes: 0, modifiedMs: 0, cursor: '', suspects: [], damaged: [], isSettled: true };
+
+/** The packs that must be read completely, because their indexes do not show their damage. Past the limit, all must. */
+class Suspects {
+  readonly ids: Set<PackId>;
+
+  constructor(ids: readonly PackId[] = []) {
+    this.ids = new Set(ids);
+  }
+
+  add(id: PackId): void {
+    if (this.ids.size < SUSPECTS_MAX) this.ids.add(id);
+  }
+
+  has(id: PackId): boolean {
+    return this.ids.size >= SUSPECTS_MAX || this.ids.has(id);
+  }
+}
+
+/** The repository's caches must be empty. */
+export class Check {
+  readonly #known: Findings;
+  readonly #found: { -readonly [Field in keyof Findings]: Findings[Field] };
+  readonly #problems = new Set<string>();
+  readonly #suspects: Suspects;
+  readonly #leftSuspects = new Suspects();
+  readonly #damage: DamagedPoints;
+  #inventory = new Inventory(0);
+  /** The packs up to this run are listed as they were when they were last examined. */
+  #unchangedRun = 0;
+  #hasGaps = false;
+  #repaired = 0;
+  #unrepaired = 0;
+  #doneBytes = 0;
+  #totalBytes = 0;
+
+  constructor(
+    private readonly store: RepositoryParts,
+    private readonly header: RepositoryHeader,
+    private readonly options: CheckOptions,
+  ) {
+    const { known = NOTHING_KNOWN, suspects = [] } = options;
+    this.#known = suspects.length === 0 ? known : { ...known, suspects: [...known.suspects, ...suspects], isSettled: false };
+    this.#found = { ...this.#known, isSettled: true };
+    this.#suspects = new Suspects(this.#known.suspects);
+    this.#damage = new DamagedPoints(store);
+  }
+
+  /** Returns what the next check needs. It allows for what this process has expired since. */
+  async findings(): Promise<Findings> {
+    const state = await this.store.log.load();
+    const existing = new Set([...expectedPoints(state), ...state.points.keys()]);
+    const { run, digest } = this.#inventory;
+    const damaged = this.#found.damaged.filter((number) => existing.has(number));
+    return { ...this.#found, run, digest, damaged, suspects: [...this.#leftSuspects.ids] };
+  }
+
+  async run(): Promise<Checked> {
+    const { objects, log } = this.store;
+    const { share, onlyFrom = 0, sources } = this.options;
+    const [before, known] = [objects.traffic.fetchedBytes, this.#known];
+    const state = await log.load();
+    const numbers = [...new Set([...expectedPoints(state), ...state.points.keys()])]
+      .filter((each) => each >= onlyFrom)
+      .sort((a, b) => a - b);
+    await this.#repairRecords(state);
+    const isAsKnown = await this.#list([...state.points.keys()].at(-1) ?? 0);
+    if (share === undefined) for (const number of numbers) this.#totalBytes += NODE_BYTES * (state.points.get(number)?.tree.nodes ?? 0);
+    const isQuiet = isAsKnown && known.isSettled && !known.damaged.some((number) => sources?.has(number));
+    await this.#survey(state, numbers, isQuiet ? known.run : 0);
+    // What this check has not looked at stays as it was found.
+    if (isQuiet || onlyFrom > 0) for (const id of known.suspects) this.#leftSuspects.add(id);
+    if (onlyFrom > 0) this.#found.isSettled &&= known.isSettled;
+    const damagedPoints = await this.#judge(state, numbers, isQuiet ? known.damaged : []);
+    // The sweep of another writer looks like damage.
+    if (damagedPoints.length > 0) await log.assertLast(state.last);
+    this.#found.damaged = [...known.damaged.filter((number) => number < onlyFrom), ...damagedPoints.map(({ number }) => number)];
+    const refused = damagedPoints.length === 0 ? [] : [...objects.unreadable.keys()];
+    for (const key of refused) this.#report(objects.damage(key, '').message);
+    this.#advance(Infinity);
+    const counts = { repaired: this.#repaired, unrepaired: this.#unrepaired, readBytes: objects.traffic.fetchedBytes - before };
+    return { points: numbers.length, damagedPoints, problems: [...this.#problems], mayReturn: refused.length > 0, ...counts };
+  }
+
+  #report(problem: string): void {
+    if (this.#problems.size < PROBLEMS_MAX) this.#problems.add(problem);
+  }
+
+  #reportUnrepaired(problem: string): void {
+    this.#unrepaired++;
+    this.#report(problem);
+  }
+
+  /** Reports damage, and throws any other failure. */
+  readonly #note = (thrown: unknown): undefined => {
+    const error = this.store.failureOf(thrown);
+    if (error.code !== 'EBADMSG') throw error;
+    this.#report(error.message);
+  };
+
+  #advance(bytes: number): void {
+    this.#doneBytes = Math.min(this.#totalBytes, this.#doneBytes + bytes);
+    this.options.onProgress?.(this.#doneBytes, this.#totalBytes);
+  }
+
+  async #repairRecords(state: LogState): Promise<void> {
+    const { objects, log } = this.store;
+    await objects.tryToWrite(async () => void (this.#repaired += await repairHeader(objects, this.header)));
+    for (const problem of await headerProblems(objects, this.header)) this.#reportUnrepaired(problem);
+    const records = [...state.objects].filter(([number]) => number === state.last || state.head?.points.includes(number));
+    await inParallel(records, REQUESTS_MAX, async ([number, copies]) => {
+      const failure = await objects.tryToWrite(async () => (await log.repair(number, copies)) && this.#repaired++);
+      if (failure !== undefined) this.#reportUnrepaired(`the backup's object ${recordKey(number)} has only one good copy: ${failure}`);
+    });
+  }
+
+  /** Takes the inventory. The check of a run also reads its share, and returns true if the older packs show nothing new. */
+  async #list(newestRun: number): Promise<boolean> {
+    const { objects, packs } = this.store;
+    const { share, onlyFrom = 0 } = this.options;
+    const [known, found] = [this.#known, this.#found];
+    const [old, present] = [new Inventory(known.run), new Inventory(newestRun)];
+    const dueBytes = share === undefined ? 0 : share >= 1 ? Infinity : share * known.bytes;
+    let [isClean, modifiedMs] = [true, 0];
+    [found.bytes, this.#totalBytes] = [0, Math.min(dueBytes, known.bytes)];
+    for await (const page of listPacks(objects)) {
+      const due = page.filter(({ id, generations }) => {
+        const writtenMs = runOf(id) > newestRun ? 0 : Math.max(...generations.map((object) => object.modifiedMs ?? 0));
+        for (const object of generations) for (const inventory of [old, present]) inventory.count(object, 1);
+        modifiedMs = Math.max(modifiedMs, writtenMs);
+        found.bytes += bytesOf({ id, generations });
+        if (id <= known.cursor) this.#totalBytes = Math.max(0, this.#totalBytes - bytesOf({ id, generations }));
+        else if (found.bytes <= dueBytes) found.cursor = id;
+        // No pack is ever overwritten, so a later time is a reason to read one.
+        return (id > known.cursor && id === found.cursor) || (runOf(id) <= known.run && writtenMs > known.modifiedMs);
+      });
+      if (share === undefined) for (const { id } of due) this.#suspects.add(id);
+      else
+        await inParallel(due, INSPECTIONS_MAX, async (pack) => {
+          for (const object of pack.generations.slice(-2)) {
+            if ((await packs.inspect(object)).isIntact) continue;
+            this.#suspects.add(pack.id);
+            isClean = false;
+          }
+          this.#advance(bytesOf(pack));
+        });
+    }
+    if (share === undefined) this.#totalBytes = found.bytes;
+    else if (old.digest === known.digest && known.isSettled) this.#unchangedRun = known.run;
+    if (onlyFrom === 0) found.modifiedMs = modifiedMs;
+    if (dueBytes === Infinity || (this.#readsAll && onlyFrom === 0)) found.cursor = '';
+    this.#inventory = onlyFrom === 0 ? present : new Inventory(known.run, known.digest);
+    objects.onChange = this.#inventory.count;
+    return isClean && this.#unchangedRun > 0;
+  }
+
+  get #readsAll(): boolean {
+    return this.options.share === undefined && this.options.readsData !== false;
+  }
+
+  /** Examines and repairs the packs that the points need, of the runs after `afterRun`. */
+  async #survey({ points, head, damaged }: LogState, numbers: readonly number[], afterRun: number): Promise<void> {
+    const { store, options } = this;
+    const roots = numbers.flatMap((number) => points.get(number)?.tree.root ?? []);
+    const sources = [...(options.sources ?? [])].map(([number, read]) => ({ root: points.get(number)?.tree.root ?? '', read }));
+    const retainedUntilSeconds = [...points.values()].reduce((latest, point) => Math.max(latest, point.retainedUntilSeconds), 0);
+    let mayDelete = roots.length === points.size && damaged.length === 0 && head?.checkpoint === undefined;
+    const onFailure = (thrown: unknown): undefined => {
+      [mayDelete, this.#hasGaps] = [false, true];
+      this.#note(thrown);
+    };
+    for await (const marks of Marks.passes(store, roots, { onFailure, afterRun })) {
+      const unsound = new Set(marks.packs.keys());
+      for await (const page of listPacks(store.objects))
+        await inParallel(page, this.#readsAll ? INSPECTIONS_MAX : REQUESTS_MAX, async (pack) => {
+          const needed = marks.packs.get(pack.id);
+          if (needed !== undefined && (await this.#isSound(pack, needed, marks.copiesOf(pack.id)))) unsound.delete(pack.id);
+          if (marks.isInPass(pack.id)) this.#advance(bytesOf(pack));
+        });
+      this.#hasGaps ||= marks.hasLostRanges;
+      await new Repair(store, { marks, sources, mayDelete, retainedUntilSeconds, onPack: this.#afterRepair }).run([...unsound]);
+    }
+  }
+
+  /** Whether the newest generations of a pack are whole, and hold what is needed. */
+  async #isSound({ id, generations }: ListedPack, needed: Ranges, copies: number): Promise<boolean> {
+    const { packs } = this.store;
+    const reads = this.#readsAll || this.#suspects.has(id);
+    if (generations.length < copies) return false;
+    if (!reads && runOf(id) <= this.#unchangedRun) return true;
+    for (const object of generations.slice(-copies)) {
+      const pack = await (reads ? packs.inspect(object).then((found) => found.isIntact && found.pack) : packs.tryToOpen(object));
+      if (!pack || object.isArchived === true || !hasWholeSize(pack, object) || !coversAll(pack.ranges, needed)) return false;
+    }
+    return true;
+  }
+
+  readonly #afterRepair = (id: PackId, { lacking, isRewritten, failure }: Repaired): void => {
+    const what = `the backup's pack ${packPrefix(id)}`;
+    if (isRewritten) this.#repaired++;
+    if (failure !== undefined) this.#reportUnrepaired(`${what} needs a repair, which has failed: ${failure}`);
+    if (failure === undefined && lacking.length === 0) return;
+    this.#leftSuspects.add(id);
+    if (failure !== undefined || this.options.sources === undefined) this.#found.isSettled = false;
+    if (lacking.length === 0) return;
+    this.#hasGaps = true;
+    this.#damage.add(id, lacking);
+    this.#report(`${what} is missing or damaged, and ${plural(rangeBytes(lacking), 'byte')} of it cannot be read`);
+  };
+
+  /** @param known points that were found damaged before, and whose packs were not examined again */
+  async #judge(state: LogState, numbers: readonly number[], known: readonly number[]): Promise<DamagedPoint[]> {
+    const { share, sources } = this.options;
+    const damaged: DamagedPoint[] = [];
+    for (const number of numbers.toReversed()) {
+      const tree = state.points.get(number)?.tree;
+      if (tree === undefined)
+        this.#report(
+          `the backup's object ${recordKey(number)}, a point in time, ${state.objects.has(number) ? 'was altered' : 'is missing'}`,
+        );
+      const isDamaged = tree === undefined || known.includes(number) || (this.#hasGaps && (await this.#damage.isDamaged(tree.root)));
+      const names = share === undefined ? damaged.length < NAMED_POINTS_MAX : damaged.length === 0 && sources?.has(number) === true;
+      const walks = tree !== undefined && (isDamaged ? names : share === undefined);
+      const missing = walks ? await this.#damage.filesOf(tree, () => this.#advance(NODE_BYTES)).catch(this.#note) : undefined;
+      if (isDamaged || (walks && missing?.count !== 0)) damaged.unshift({ number, missing });
+    }
+    return damaged;
+  }
+}
+
+const bytesOf = ({ generations }: ListedPack): number => generations.at(-1)?.bytes ?? 0;

@@ -1,0 +1,68 @@
+/** Finds the points and the files that depend on what cannot be read. */
+import { DecodeError } from '../../../base/data/bytes.js';
+import type { MissingFiles } from '../../../engine/namespace/api/missing-files.js';
+import { IdSet } from '../../../base/data/id-set.js';
+import { DAMAGED_PACKS_MAX, VISITED_MAX } from '../limits.js';
+import type { Tree } from './log.js';
+import { copyOf } from './marks.js';
+import { type PackId, type Ranges, subtract } from './packs/pack-format.js';
+import type { RepositoryParts } from './parts.js';
+import { PointWalk } from './point-walk.js';
+import { decodePiece, kindOf, type Piece, ROW } from './rows.js';
+import type { NodeRef } from './tree.js';
+
+export class DamagedPoints {
+  readonly #lacking = new Map<PackId, Ranges>();
+  /** Points share most of their nodes. */
+  readonly #verdicts = new Map<NodeRef, boolean>();
+
+  constructor(private readonly store: RepositoryParts) {}
+
+  /** Notes the ranges of a pack that cannot be read. Past the limit, all data counts as unreadable. */
+  add(id: PackId, lacking: Ranges): void {
+    if (this.#lacking.size < DAMAGED_PACKS_MAX) this.#lacking.set(id, lacking);
+  }
+
+  /** Returns the range of the file that holds the unreadable bytes of a piece. */
+  #gapOf({ offset, bytes, extent }: Piece): { start: number; end: number } | undefined {
+    if (extent === undefined || this.#lacking.size >= DAMAGED_PACKS_MAX) return { start: offset, end: offset + bytes };
+    const [lacking, own] = [this.#lacking.get(extent.pack), [extent.offset, extent.offset + bytes]];
+    const gaps = lacking === undefined ? [] : subtract(own, subtract(own, lacking)).map((bound) => bound - extent.offset + offset);
+    return gaps.length === 0 ? undefined : { start: gaps[0] ?? 0, end: gaps.at(-1) ?? 0 };
+  }
+
+  /** Whether anything below a node cannot be read. */
+  async isDamaged(ref: NodeRef): Promise<boolean> {
+    let verdict = this.#verdicts.get(ref);
+    if (verdict !== undefined) return verdict;
+    await this.store.pause();
+    const node = await this.store.trees.readableNode(ref);
+    verdict = node === undefined;
+    for (const [at, key] of node?.keys.entries() ?? []) {
+      const value = node?.values[at] ?? '';
+      verdict ||= node?.height === 0 ? kindOf(key) === ROW.content && !!this.#gapOf(decodePiece(key, value)) : await this.isDamaged(value);
+    }
+    if (node?.height !== 0 && this.#verdicts.size < VISITED_MAX) this.#verdicts.set(copyOf(ref), verdict);
+    return verdict;
+  }
+
+  /** Walks a point as a restore does. @throws DecodeError if its tree is inconsistent */
+  async filesOf(tree: Tree, onNode: () => void): Promise<MissingFiles> {
+    const [walk, damaged] = [new PointWalk(this.store, tree), new IdSet()];
+    let [nodes, id] = [0, 0];
+    for await (const steps of walk.steps())
+      for (const step of steps)
+        if (step.kind === 'node') {
+          [nodes, id] = [nodes + 1, step.id];
+          onNode();
+        } else if (step.kind === 'link' && damaged.has(step.id)) walk.noteMissing({ start: 0, end: Number.MAX_SAFE_INTEGER });
+        else if (step.kind === 'piece') {
+          const gap = this.#gapOf(step);
+          if (gap === undefined) continue;
+          walk.noteMissing(gap);
+          damaged.add(id);
+        }
+    if (nodes !== tree.nodes && walk.missing.count === 0) throw new DecodeError(`it has ${tree.nodes} files, but links to ${nodes}`);
+    return walk.missing;
+  }
+}

@@ -1,0 +1,44 @@
+/** Reads a range of one file of a point. */
+import { Buffer } from 'node:buffer';
+import type { FileRange, MissingFile } from '../../../engine/namespace/api/missing-files.js';
+import type { Tree } from './log.js';
+import type { Extent } from './packs/pack-format.js';
+import type { RepositoryParts } from './parts.js';
+import * as rows from './rows.js';
+import { ROW, rowKey } from './rows.js';
+
+/** Returns undefined unless the point has all bytes of the range. @throws OperatingError EBADMSG if its tree is damaged */
+export async function readFileRange(
+  { trees, packs }: RepositoryParts,
+  { root, top }: Tree,
+  file: MissingFile,
+): Promise<FileRange | undefined> {
+  const { path, version, range: { start, end } = { start: 0, end: 0 } } = file;
+  const findLink = async (from: string, to: string, isMeant: (link: rows.Link) => boolean = () => true): Promise<number> => {
+    for await (const row of trees.rows(root, from, to)) {
+      const link = rows.decodeLink(...row);
+      if (isMeant(link)) return link.id;
+    }
+    return 0;
+  };
+  let id = top;
+  for (const name of path) id &&= await findLink(rows.nameKey(id, name), rows.nameKey(id, `${name}\0`));
+  if (version !== undefined)
+    id &&= await findLink(
+      rowKey(id, ROW.version, version.key),
+      rowKey(id, ROW.version, `${version.key}\x01`),
+      ({ place }) => place.kind === 'version' && place.key === version.key && place.version === version.id,
+    );
+  const [attributes] = (await trees.page(root, rowKey(id, ROW.attributes), rowKey(id, ROW.linked))).values;
+  if (attributes === undefined) return undefined;
+  const extents: Extent[] = [];
+  for await (const row of trees.rows(root, rows.pieceKey(id, start + 1), rowKey(id, ROW.content + 1))) {
+    const piece = rows.decodePiece(...row);
+    if (piece.offset >= end) break;
+    const { extent } = rows.slicePiece(piece, start, end);
+    if (extent !== undefined) extents.push(extent);
+  }
+  const [found, { size, mtime, ctime }] = [await packs.readAll(extents), rows.decodeAttributes(attributes)];
+  const data = Buffer.concat(extents.flatMap((extent) => found.get(extent) ?? []).map((part) => part.data));
+  return data.length === end - start ? { size, mtime, ctime, data } : undefined;
+}

@@ -1,0 +1,370 @@
+/**
+ * Turns a transfer into a point. Data goes into packs at once. Changed rows gather in memory, and are merged into the tree beside the
+ * transfer, one batch at a time. A checkpoint or the manifest is written only when all packs that it refers to are durable.
+ */
+import { isDeepStrictEqual } from 'node:util';
+import { assert } from '../../../base/assert.js';
+import { inParallel } from '../../../base/async/in-parallel.js';
+import { ignoreFailure } from '../../../base/errors.js';
+import type { Transfer } from '../../../metadata/index/schema/mirror-rows.js';
+import type { Incoming } from '../../../engine/namespace/api/mirrors.js';
+import {
+  type Change,
+  type ContentChange,
+  isContent,
+  type NodeId,
+  type Position,
+  positionAfter,
+  type ShareChange,
+  START,
+  type StructureChange,
+} from '../../../engine/namespace/api/tree-changes.js';
+import type { IncomingOptions, Point } from './api.js';
+import * as limits from '../limits.js';
+import { type Checkpoint, expectedPoints, type LogRecord, type Manifest, type Tree } from './log.js';
+import { isComplete } from './marks.js';
+import type { Objects } from './packs/objects.js';
+import { runPrefix } from './packs/pack-format.js';
+import { PackWriter, Pending } from './packs/pack-writer.js';
+import { pointOf, type RepositoryParts } from './parts.js';
+import { retainPoint } from './retention.js';
+import * as rows from './rows.js';
+import { ACCOUNTS, type Piece, ROW, rowKey } from './rows.js';
+import { SharedPieces } from './shared-pieces.js';
+import { Edits, TreeMerge } from './tree.js';
+
+interface Begun {
+  /** The first record of this writer. */
+  readonly record: LogRecord;
+  readonly checkpoint: Checkpoint & { readonly run: number };
+  /** The first run whose packs the point may need beside those of its base, and until when the latter are retained. */
+  readonly firstRun: number;
+  readonly retainedUntilSeconds: number;
+  /** The packs that already had this run's number. Numbers repeat in a repository that has returned to an earlier state. */
+  readonly foundBytes: number;
+}
+
+async function bytesUnder(objects: Objects, prefix: string): Promise<number> {
+  let sum = 0;
+  for await (const page of objects.pages(prefix)) for (const { bytes } of page) sum += bytes;
+  return sum;
+}
+
+const identityOf = ({ source, base, target }: Transfer): unknown => [source, base?.id, target.id];
+
+export async function beginIncoming(store: RepositoryParts, transfer: Transfer, options: IncomingOptions): Promise<Incoming<Point>> {
+  const state = await store.log.load();
+  const { head, last } = state;
+  const points = [...state.points];
+  if (points.some(([, point]) => point.transfer.target.id === transfer.target.id))
+    throw store.objects.failure('EALREADY', `the backup already has the snapshot "${transfer.target.name}"`);
+  // The ids of nodes are those of one pool.
+  const [number, base] =
+    points.find(
+      ([each, { transfer: known }]) =>
+        known.target.id === transfer.base?.id && known.source === transfer.source && head?.points.includes(each),
+    ) ?? [];
+  const stale = store.objects.failure('ESTALE', `the backup lacks the snapshot "${transfer.base?.name ?? ''}"`, 'Send a whole copy.');
+  if (transfer.base !== undefined && base === undefined) throw stale;
+  const tree = base?.tree ?? { root: '', top: 0, nodes: 0, bytes: 0 };
+  const interrupted = head?.checkpoint;
+  const isSame = interrupted?.baseRoot === tree.root && isDeepStrictEqual(identityOf(interrupted.transfer), identityOf(transfer));
+  // No check reads a checkpoint, and its packs may have gone since.
+  const resumed = isSame && (await isComplete(store, interrupted.tree.root));
+  const from = resumed ? interrupted : { baseRoot: tree.root, tree, position: START, node: 0, base: 0, addedBytes: 0 };
+  const checkpoint = { ...from, transfer, run: last + 1 };
+  const record: LogRecord = {
+    checkpoint,
+    points: expectedPoints(state),
+    garbage: interrupted === undefined ? (head?.garbage ?? 'none') : 'leftovers',
+    sweptSeconds: head?.sweptSeconds ?? store.clock.now().seconds,
+  };
+  const present = await store.log.append(last, record);
+  // A sweep that has missed this record may have freed the base.
+  if (number !== undefined && !present.has(number)) throw stale;
+  const foundBytes = await bytesUnder(store.objects, runPrefix(checkpoint.run));
+  const [firstRun, retainedUntilSeconds] = [resumed ? (number ?? 0) : checkpoint.run, base?.retainedUntilSeconds ?? 0];
+  return new StoreIncoming(store, { record, checkpoint, firstRun, retainedUntilSeconds, foundBytes }, options);
+}
+
+class StoreIncoming implements Incoming<Point> {
+  readonly position: Position;
+  readonly copiesData = true;
+  readonly takesShares = true;
+  readonly #shared: SharedPieces;
+  readonly #data: PackWriter;
+  readonly #treePacks: PackWriter;
+  readonly #merging = new Pending();
+  /** Only a merge changes these two. */
+  #tree: Tree;
+  #last: number;
+  #edits = new Edits();
+  #reached: Position;
+  #top: NodeId;
+  #node: NodeId;
+  #base: NodeId;
+  /** The last piece of the current file, which the next may continue. */
+  #piece: Piece | undefined;
+  #saved: { readonly atMs: number; readonly position: Position; readonly packs: number };
+  #fullPacks = 0;
+  #merges = 0;
+  /** The numbers that the packs have had after `run`. Each is that of a checkpoint. */
+  readonly #laterRuns: number[] = [];
+  /** False after a failure, which may have left a change half applied, and after `finish`. */
+  #isOpen = true;
+
+  constructor(
+    private readonly store: RepositoryParts,
+    private readonly begun: Begun,
+    private readonly options: IncomingOptions,
+  ) {
+    const { run, tree, position, node, base } = begun.checkpoint;
+    this.#data = new PackWriter(store, run, limits.DATA_FRAME_BYTES);
+    this.#treePacks = new PackWriter(store, run, limits.TREE_FRAME_BYTES, limits.METADATA_COPIES);
+    this.#shared = new SharedPieces(store.trees, begun.checkpoint.baseRoot, () => this.#merging.below(1).then(() => this.#tree.root));
+    this.position = this.#reached = position;
+    [this.#tree, this.#last, this.#top, this.#node, this.#base] = [tree, run, tree.top, node, base];
+    this.#saved = { atMs: store.clock.monotonicMs(), position, packs: 0 };
+  }
+
+  async add(changes: readonly Change[]): Promise<void> {
+    assert(this.#isOpen, 'the transfer is open');
+    this.#isOpen = false;
+    await this.#add(changes).catch(this.#rethrow);
+    this.#isOpen = true;
+  }
+
+  /** A damaged base must not stop all later backups. */
+  readonly #rethrow = (thrown: unknown): never => {
+    const error = this.store.failureOf(thrown);
+    if (error.code !== 'EBADMSG' || this.begun.checkpoint.baseRoot === '') throw error;
+    throw this.store.objects.failure('ESTALE', `the base of the transfer is damaged: ${error.message}`, 'Send a whole copy.');
+  };
+
+  async #add(changes: readonly Change[]): Promise<void> {
+    await this.store.pause();
+    await this.#merging.below(Infinity);
+    await this.#prefetch(changes);
+    for (const change of changes) {
+      if (isContent(change)) await this.#addContent(change);
+      else this.#addStructure(change);
+      this.#reached = positionAfter(this.#reached, change);
+      if (change.kind === 'data' && (await this.#data.room()) && this.#isCheckpointDue(++this.#fullPacks)) await this.#save(true);
+      else if (this.#isFull) await this.#save(false);
+    }
+    if (this.store.clock.monotonicMs() - this.#saved.atMs > limits.CHECKPOINT_MS) await this.#save(true);
+  }
+
+  get #isFull(): boolean {
+    return this.#edits.rows.size + this.#edits.cleared.size >= limits.EDITS_MAX || this.#edits.bytes >= limits.EDIT_BYTES_MAX;
+  }
+
+  #isCheckpointDue(packs: number): boolean {
+    return packs - this.#saved.packs >= Math.min(packs * limits.CHECKPOINT_SHARE, limits.CHECKPOINT_BYTES_MAX / limits.PACK_BYTES);
+  }
+
+  /** Fetches the leaves that `keep` needs at once, instead of one after another. */
+  async #prefetch(changes: readonly Change[]): Promise<void> {
+    const keys: string[] = [];
+    let base = this.#base;
+    for (const change of changes)
+      if (change.kind === 'node') base = change.base;
+      else if (change.kind === 'keep') keys.push(rows.pieceKey(base, change.offset + 1));
+    await inParallel(
+      keys,
+      limits.REQUESTS_MAX,
+      async (key) => void (await this.store.trees.page(this.begun.checkpoint.baseRoot, key, key)),
+    );
+  }
+
+  #refuse(what: string): never {
+    throw this.store.objects.failure('EPROTO', `the changes of the transfer are inconsistent: ${what}`);
+  }
+
+  #addStructure(change: StructureChange): void {
+    this.#endPiece();
+    if (change.kind === 'xattr') {
+      if (this.#node === 0) this.#refuse('an attribute has no file');
+      return this.#edits.set(rowKey(this.#node, ROW.xattr, change.name), change.value?.toString('latin1'));
+    }
+    this.#node = this.#base = 0;
+    switch (change.kind) {
+      case 'locate':
+        if (change.place.kind !== 'top' || change.id === this.#top) return;
+        throw this.store.objects.failure(
+          'ESTALE',
+          'the backup holds another directory than the base of the transfer',
+          'Send a whole copy.',
+        );
+      case 'unlink':
+        if (change.isGone && change.id !== 0) this.#clear(change.id, ROW.end);
+        return this.#edits.set(rows.linkKey(change), undefined);
+      case 'node':
+        this.#clear(change.id, ROW.name);
+        [this.#node, this.#base] = [change.id, change.base];
+        if (change.hasLinks) this.#edits.set(rowKey(change.id, ROW.linked), '');
+        if (change.place.kind === 'top') this.#top = change.id;
+        else this.#link({ id: change.id, place: change.place });
+        return this.#edits.set(rowKey(change.id, ROW.attributes), rows.encodeAttributes(change.attributes));
+      case 'update':
+        this.#node = change.id;
+        return this.#edits.set(rowKey(change.id, ROW.attributes), rows.encodeAttributes(change.attributes));
+      case 'link':
+        this.#edits.set(rowKey(change.id, ROW.linked), '');
+        return this.#link(change);
+      case 'marker':
+        return this.#link({ id: 0, place: change.place, deleted: change.deleted });
+      case 'bucket':
+        return this.#edits.set(rowKey(change.id, ROW.bucket), change.bucket && rows.encodeBucket(change.bucket));
+    }
+  }
+
+  #link(link: rows.Link): void {
+    this.#edits.set(rows.linkKey(link), rows.encodeLink(link));
+  }
+
+  /** Removes the rows of the base's node up to a kind. */
+  #clear(id: NodeId, end: number): void {
+    const start = rowKey(id, ROW.attributes);
+    if (this.begun.checkpoint.baseRoot !== '' && (end === ROW.end || !this.#edits.cleared.has(start)))
+      this.#edits.cleared.set(start, rowKey(id, end));
+  }
+
+  async #addContent(change: ContentChange): Promise<void> {
+    const { offset, bytes } = change;
+    if (this.#node === 0 || offset < this.#reached.offset) this.#refuse('content is out of order');
+    if (change.kind === 'share') return this.#addShared(change);
+    if (change.kind !== 'keep')
+      return this.#addPiece({ offset, bytes, extent: change.kind === 'data' ? this.#data.append(change.data) : undefined });
+    if (this.#base === 0) this.#refuse('a file keeps content, but has no base');
+    const [from, to] = [rows.pieceKey(this.#base, offset + 1), rowKey(this.#base, ROW.content + 1)];
+    for await (const [key, value] of this.store.trees.rows(this.begun.checkpoint.baseRoot, from, to)) {
+      const piece = rows.decodePiece(key, value);
+      if (piece.offset < offset + bytes) this.#addPiece(rows.slicePiece(piece, offset, offset + bytes));
+      if (piece.offset + piece.bytes >= offset + bytes) break;
+      if (this.#isFull) await this.#save(false);
+    }
+  }
+
+  async #addShared(change: ShareChange): Promise<void> {
+    if (change.node === this.#node) this.#endPiece();
+    for (let at = change.offset; at < change.offset + change.bytes;) {
+      const piece = (await this.#shared.at(change, at)) ?? this.#refuse('a file shares data that the backup lacks');
+      this.#addPiece(piece);
+      at += piece.bytes;
+      if (this.#isFull) await this.#save(false);
+    }
+  }
+
+  #addPiece(piece: Piece): void {
+    const [last, next] = [this.#piece, piece.extent];
+    if (last?.extent !== undefined && last.extent.pack === next?.pack) {
+      const bytes = last.bytes + piece.bytes;
+      if (last.offset + last.bytes === piece.offset && last.extent.offset + last.bytes === next.offset)
+        return void (this.#piece = { offset: last.offset, bytes, extent: { ...last.extent, bytes } });
+    }
+    this.#endPiece();
+    this.#piece = piece;
+  }
+
+  #endPiece(): void {
+    if (this.#piece === undefined) return;
+    this.#shared.add(this.#node, this.#piece);
+    this.#edits.set(rows.pieceKey(this.#node, this.#piece.offset + this.#piece.bytes), rows.encodePiece(this.#piece));
+    this.#piece = undefined;
+  }
+
+  /** Starts to merge the gathered rows, once the previous merge has ended. */
+  async #save(isCheckpoint: boolean): Promise<void> {
+    await this.#merging.below(1);
+    this.#endPiece();
+    const [edits, top, progress] = [this.#edits, this.#top, { position: this.#reached, node: this.#node, base: this.#base }];
+    this.#edits = new Edits();
+    this.#shared.clear();
+    if (!isCheckpoint) return this.#merging.add(this.#merge(edits, top));
+    this.#saved = { atMs: this.store.clock.monotonicMs(), position: this.#reached, packs: this.#fullPacks };
+    const steps = [() => this.#data.flush(), () => this.#merge(edits, top)];
+    this.#merging.add(
+      inParallel(steps, steps.length, (step) => step()).then(() =>
+        this.#append({ checkpoint: { ...this.begun.checkpoint, ...progress, tree: this.#tree, addedBytes: this.#addedBytes } }),
+      ),
+    );
+  }
+
+  async #merge(edits: Edits, top: NodeId): Promise<void> {
+    let { nodes, bytes } = this.#tree;
+    this.#merges++;
+    const merge = new TreeMerge(this.store, this.#treePacks, edits, (key, value, sign) => {
+      if (rows.kindOf(key) === ROW.attributes) [nodes, bytes] = [nodes + sign, bytes + sign * rows.sizeOf(value)];
+    });
+    const root = await merge.into(this.#tree.root).catch(this.store.rethrow);
+    await this.#treePacks.flush();
+    this.#tree = { root, top, nodes, bytes };
+  }
+
+  get #addedBytes(): number {
+    return this.begun.checkpoint.addedBytes + this.#data.uploadedBytes + this.#treePacks.uploadedBytes;
+  }
+
+  async #append(changed: Partial<LogRecord>): Promise<void> {
+    await this.store.log.append(this.#last, { ...this.begun.record, ...changed });
+    this.#last++;
+    if (this.#fullPacks >= (this.#laterRuns.length + 1) * (this.options.prefixPacks ?? limits.PREFIX_PACKS))
+      this.#laterRuns.push((this.#data.run = this.#last));
+  }
+
+  async finish(onProgress?: (fraction: number) => void): Promise<Point> {
+    assert(this.#isOpen, 'the transfer is open');
+    this.#isOpen = false;
+    return this.#finish(onProgress).catch(this.#rethrow);
+  }
+
+  async #finish(onProgress?: (fraction: number) => void): Promise<Point> {
+    if (this.#top === 0) this.#refuse('the tree has no top');
+    const { accounts, definitions } = this.options;
+    const { checkpoint, record } = this.begun;
+    this.#endPiece();
+    this.#node = ACCOUNTS;
+    this.#edits.cleared.set(rowKey(ACCOUNTS, ROW.attributes), rowKey(ACCOUNTS, ROW.end));
+    for (let at = 0; at < (definitions?.length ?? 0); at += limits.TREE_NODE_BYTES)
+      this.#edits.set(rows.definitionsKey(at), definitions?.toString('latin1', at, at + limits.TREE_NODE_BYTES));
+    if (accounts !== undefined && accounts.length > 0)
+      this.#addPiece({ offset: 0, bytes: accounts.length, extent: this.#treePacks.append(accounts) });
+    await inParallel([() => this.#data.flush(), () => this.#save(false).then(() => this.#merging.below(1))], 2, (step) => step());
+    onProgress?.(0.5);
+    await this.#confirmPacks();
+    const retainedUntilSeconds = await retainPoint(this.store, this.#tree.root, this.begun.firstRun, this.begun.retainedUntilSeconds);
+    const point: Manifest = {
+      transfer: checkpoint.transfer,
+      tree: this.#tree,
+      finishedSeconds: this.store.clock.now().seconds,
+      addedBytes: this.#addedBytes,
+      hasAccounts: accounts !== undefined,
+      retainedUntilSeconds,
+    };
+    // Each merge after the first has replaced nodes that no point needs.
+    const garbage = record.garbage === 'none' && this.#merges > 1 ? 'expired' : record.garbage;
+    await this.#append({ point, garbage, checkpoint: undefined, points: [...record.points, this.#last + 1] });
+    onProgress?.(1);
+    return pointOf(this.#last, point);
+  }
+
+  /** The repository may have returned to an earlier state during the transfer. */
+  async #confirmPacks(): Promise<void> {
+    const { objects } = this.store;
+    const prefix = runPrefix(this.begun.checkpoint.run);
+    let listedBytes = (await bytesUnder(objects, prefix)) - this.begun.foundBytes;
+    for (const run of this.#laterRuns) listedBytes += await bytesUnder(objects, runPrefix(run));
+    if (listedBytes >= this.#data.uploadedBytes + this.#treePacks.uploadedBytes) return;
+    // The sweep of another writer is the likelier cause.
+    await this.store.log.assertLast(this.#last);
+    throw objects.unlisted(`a pack in ${prefix}`);
+  }
+
+  async close(): Promise<void> {
+    if (this.#isOpen && this.#reached !== this.#saved.position) await this.#save(true).catch(ignoreFailure);
+    this.#isOpen = false;
+    await this.#merging.ended();
+    await Promise.all([this.#data.abandon(), this.#treePacks.abandon()]);
+  }
+}

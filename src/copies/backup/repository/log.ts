@@ -1,0 +1,223 @@
+/**
+ * The numbered records of a repository. Each is the manifest of a point, the checkpoint of a transfer, or a note of expiry. A point exists
+ * for as long as its record does. Of the other records, only the newest counts. Each record is stored twice.
+ *
+ * A writer may create only the record that follows the last one it has seen, so of two writers one fails. No lock has to time out.
+ */
+import { Buffer } from 'node:buffer';
+import * as v from 'valibot';
+import { inParallel } from '../../../base/async/in-parallel.js';
+import { flag, integer, text } from '../../../base/data/schemas.js';
+import { ignoreFailure, isErrno, type OperatingError } from '../../../base/errors.js';
+import { positionSchema, transferSchema } from '../../../metadata/index/schema/mirror-rows.js';
+import { BLOCK_BYTES_MAX, METADATA_COPIES, REQUESTS_MAX } from '../limits.js';
+import type { Objects, StoredObject } from './packs/objects.js';
+import type { Sealer } from './packs/sealer.js';
+
+const whole = integer(0);
+/** A sum of sparse files may pass 2^53. */
+const sum = v.number();
+/** A listing is repeated this often while a writer keeps replacing its newest record. */
+const LOADS_MAX = 5;
+
+/** `root` has one character for each byte. */
+const treeSchema = v.object({ root: text, top: whole, nodes: whole, bytes: sum });
+export type Tree = v.InferOutput<typeof treeSchema>;
+
+const manifestSchema = v.object({
+  transfer: transferSchema,
+  tree: treeSchema,
+  finishedSeconds: whole,
+  addedBytes: whole,
+  hasAccounts: flag,
+  /** Object Lock retains the header and all packs of the point at least until then. */
+  retainedUntilSeconds: whole,
+});
+export type Manifest = v.InferOutput<typeof manifestSchema>;
+
+const checkpointSchema = v.object({
+  transfer: transferSchema,
+  /** The number of the record with which the writer began. It is absent once that writer can no longer succeed. */
+  run: v.optional(whole),
+  baseRoot: text,
+  tree: treeSchema,
+  position: positionSchema,
+  /** The last `node` or `update`, and the node that `keep` refers to. */
+  node: whole,
+  base: whole,
+  addedBytes: whole,
+});
+export type Checkpoint = v.InferOutput<typeof checkpointSchema>;
+
+const recordSchema = v.object({
+  point: v.optional(manifestSchema),
+  checkpoint: v.optional(checkpointSchema),
+  /** The numbers of the points that should exist. */
+  points: v.array(whole),
+  /** What a sweep would find: nothing, what points no longer need, or what an interrupted transfer left. */
+  garbage: v.picklist(['none', 'expired', 'leftovers']),
+  sweptSeconds: whole,
+});
+export type LogRecord = v.InferOutput<typeof recordSchema>;
+
+type Listing = ReadonlyMap<number, readonly StoredObject[]>;
+
+export interface LogState {
+  /** The highest number in use, or 0. */
+  readonly last: number;
+  /** The newest authentic record. It has no checkpoint unless it is the last. */
+  readonly head: LogRecord | undefined;
+  readonly points: ReadonlyMap<number, Manifest>;
+  /** The records that are not authentic, and may be points. */
+  readonly damaged: readonly number[];
+  /** The copies of each record. */
+  readonly objects: Listing;
+}
+
+export const recordKey = (number: number): string => `log/${String(number).padStart(10, '0')}`;
+
+/**
+ * Returns the points that the next record must list. A point that the newest record does not list stays unlisted: either its removal has
+ * begun, or its manifest has arrived after another writer took over. It can be restored, but is never the base of a transfer.
+ */
+export function expectedPoints({ head, damaged }: LogState): number[] {
+  return [...new Set([...(head?.points ?? []), ...damaged])].sort((a, b) => a - b);
+}
+
+/** Returns the points that should exist, but have no record. */
+export const missingPoints = (state: LogState): number[] => expectedPoints(state).filter((number) => !state.objects.has(number));
+
+const lastOf = (listed: Listing): number => [...listed.keys()].at(-1) ?? 0;
+
+export class Log {
+  /** A record never changes. Only the manifest of each is kept, or undefined if it has none. */
+  readonly #known = new Map<number, Manifest | undefined>();
+  #head: { readonly number: number; readonly record: LogRecord } | undefined;
+
+  constructor(
+    private readonly objects: Objects,
+    private readonly sealer: Sealer,
+  ) {}
+
+  async #list(): Promise<Listing> {
+    const listed = new Map<number, StoredObject[]>();
+    for (const object of await this.objects.list('log/')) {
+      const number = Number(/^log\/([0-3]\d{9})(?:\.\d{1,9})?$/.exec(object.key)?.[1]);
+      if (number >= 0 && listed.get(number)?.push(object) === undefined) listed.set(number, [object]);
+    }
+    return new Map([...listed].sort(([a], [b]) => a - b));
+  }
+
+  #learn(number: number, record: LogRecord): void {
+    this.#known.set(number, record.point);
+    if (number >= (this.#head?.number ?? 0)) this.#head = { number, record };
+  }
+
+  /** `block` is undefined if the copy is gone, and `content` unless it is authentic. */
+  async #readCopy(number: number, copy: StoredObject): Promise<{ block: Buffer | undefined; content: Buffer | undefined }> {
+    const block = await this.objects.read(copy, 0, Math.min(copy.bytes, BLOCK_BYTES_MAX));
+    return { block, content: block && (await this.sealer.openBlock(recordKey(number), block)) };
+  }
+
+  /** Returns false if the record is gone. */
+  async #read(number: number, copies: readonly StoredObject[]): Promise<boolean> {
+    let exists = false;
+    for (const copy of copies) {
+      const { block, content } = await this.#readCopy(number, copy);
+      const parsed = v.safeParse(v.pipe(text, v.parseJson(), recordSchema), content?.toString());
+      exists ||= block !== undefined;
+      if (!parsed.success) continue;
+      this.#learn(number, parsed.output);
+      break;
+    }
+    return exists;
+  }
+
+  /** Gives a record a second good copy if it has only one, and returns true in that case. */
+  async repair(number: number, copies: readonly StoredObject[]): Promise<boolean> {
+    const read = await inParallel(copies, 1, async (copy) => ({ copy, ...(await this.#readCopy(number, copy)) }));
+    const good = read.flatMap(({ block, content }) => (content && block) ?? []);
+    if (good.length === 0 || good.length >= METADATA_COPIES) return false;
+    const key = recordKey(number);
+    const suffix = Math.max(1, ...copies.map((copy) => Number(copy.key.slice(key.length + 1)))) + 1;
+    await this.objects.create(`${key}.${suffix}`, good);
+    for (const { copy, content } of read) if (content === undefined) await this.objects.tryToWrite(() => this.objects.delete(copy));
+    return true;
+  }
+
+  async load(): Promise<LogState> {
+    for (let loads = 0; loads < LOADS_MAX; loads++) {
+      const objects = await this.#list();
+      if (this.#head !== undefined && !objects.has(this.#head.number)) {
+        this.#known.clear();
+        this.#head = undefined;
+      }
+      const unknown = [...objects].filter(([number]) => !this.#known.has(number));
+      if ((await inParallel(unknown, REQUESTS_MAX, ([number, copies]) => this.#read(number, copies))).includes(false)) continue;
+      const numbers = [...objects.keys()];
+      const points = this.#pointsAmong(numbers);
+      const [last = 0, { number: newest = 0, record } = {}] = [numbers.at(-1), this.#head];
+      const damaged = numbers.filter((number) => !this.#known.has(number) && (number > newest || record?.points.includes(number)));
+      return { last, head: record && (newest === last ? record : { ...record, checkpoint: undefined }), points, damaged, objects };
+    }
+    throw this.#busy();
+  }
+
+  /** It leaves out a manifest that has arrived after its transfer was repeated, because a sweep may have deleted its packs. */
+  #pointsAmong(numbers: readonly number[]): Map<number, Manifest> {
+    const listed = new Set(this.#head?.record.points);
+    const states = new Set(numbers.map((number) => listed.has(number) && this.#known.get(number)?.transfer.target.id));
+    const points = new Map<number, Manifest>();
+    for (const number of numbers) {
+      const manifest = this.#known.get(number);
+      if (manifest !== undefined && (listed.has(number) || !states.has(manifest.transfer.target.id))) points.set(number, manifest);
+    }
+    return points;
+  }
+
+  #busy(): OperatingError {
+    const hint = 'Nothing was lost. Let only one pool write to this address, and run the backup again.';
+    return this.objects.failure('EBUSY', 'another writer has changed the backup meanwhile', hint);
+  }
+
+  /** @throws OperatingError EBUSY */
+  async assertLast(last: number): Promise<void> {
+    if (lastOf(await this.#list()) !== last) throw this.#busy();
+  }
+
+  /**
+   * Creates the record after `last`, and deletes those that it supersedes. Returns the records that exist afterwards.
+   * @throws OperatingError EBUSY if `last` is no longer the last
+   */
+  async append(last: number, record: LogRecord): Promise<Listing> {
+    const [number, key] = [last + 1, recordKey(last + 1)];
+    // Some stores ignore the condition of a write.
+    await this.assertLast(last);
+    const block = await this.sealer.sealBlock(key, Buffer.from(JSON.stringify(record)));
+    await this.objects.create(key, [block]).catch((thrown: unknown) => {
+      if (isErrno(thrown, 'EEXIST')) throw this.#busy();
+      throw thrown;
+    });
+    // The record counts already, and a check adds a copy that is missing.
+    await this.objects.tryToWrite(() => this.objects.create(`${key}.2`, [block]));
+    const listed = await this.#list();
+    if (lastOf(listed) > number) {
+      // Either another writer has continued from this record, or the number was free only because its record had been superseded.
+      const { head, objects } = await this.load();
+      if (head?.points.includes(number) === true) return objects;
+      for (const own of objects.get(number) ?? []) await this.objects.delete(own);
+      throw this.#busy();
+    }
+    if (!listed.has(number)) throw this.objects.unlisted(key);
+    this.#learn(number, record);
+    // Under Object Lock, a later sweep deletes them.
+    if (this.objects.protection.retention !== undefined) return listed;
+    const superseded = [...listed].filter(([each]) => each < number && this.#known.has(each) && this.#known.get(each) === undefined);
+    await inParallel(
+      superseded.flatMap(([, copies]) => copies),
+      REQUESTS_MAX,
+      (object) => this.objects.delete(object),
+    ).catch(ignoreFailure);
+    return listed;
+  }
+}

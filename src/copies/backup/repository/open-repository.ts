@@ -1,0 +1,153 @@
+/** Creates and opens repositories. This is the daemon's half of the work; keys.ts is the command's. */
+import { ignoreFailure, isErrno } from '../../../base/errors.js';
+import type { KeySlot, SlotKey } from '../../../base/crypto/key-slot-format.js';
+import { isDirectoryAddress } from '../../../data/disk/object/directory-address.js';
+import { DirectoryClient } from '../../../data/disk/directory-client.js';
+import { connectS3 } from '../../../data/disk/s3/connect.js';
+import type { Risk, VersionedClient } from '../../../data/disk/s3/versioned-client.js';
+import { partAddress } from '../transfer/part-address.js';
+import type { Repository, Point, RepositoryHeader, RepositoryKey, RepositoryOptions } from './api.js';
+import { readBarriers } from './barriers.js';
+import { Check } from './check.js';
+import { Expiry } from './expiry.js';
+import { readFileRange } from './file-range.js';
+import { readHeader, repairHeader, writeHeader } from './header.js';
+import { beginIncoming } from './incoming.js';
+import { expectedPoints, type Manifest } from './log.js';
+import { Objects } from './packs/objects.js';
+import { ignoreDamage } from './packs/pack-reader.js';
+import { openOutgoing, readAccounts, readDefinitions } from './outgoing.js';
+import { changeKey, finishKeyChange, headerFor } from './own-header.js';
+import { pointOf, RepositoryParts } from './parts.js';
+import { Sealer } from './packs/sealer.js';
+
+type Connect = (options: RepositoryOptions) => Promise<VersionedClient>;
+
+const connectStore: Connect = (options) =>
+  isDirectoryAddress(options.address) ? DirectoryClient.open(options) : connectS3(options.address, undefined, options.credentials);
+const connectNew: Connect = (options) => (isDirectoryAddress(options.address) ? DirectoryClient.make(options) : connectStore(options));
+
+async function withObjects<T>(options: RepositoryOptions, connect: Connect, use: (objects: Objects) => Promise<T>): Promise<T> {
+  const objects = await Objects.open(await connect(options), options);
+  return use(objects).finally(() => objects.close());
+}
+
+/** Returns undefined if the prefix is empty. @throws OperatingError ENOTEMPTY if it holds something else; ENOTSUP for a later format */
+export function readRepositoryHeader(options: RepositoryOptions, connect: Connect = connectStore): Promise<RepositoryHeader | undefined> {
+  return withObjects(options, connect, readHeader);
+}
+
+/** @throws OperatingError EEXIST if the prefix holds another repository; ENOTEMPTY if it holds something else */
+export async function createRepository(
+  options: RepositoryOptions,
+  header: RepositoryHeader,
+  connect: Connect = connectNew,
+  above?: string,
+): Promise<void> {
+  if (above !== undefined && isDirectoryAddress(above)) (await connect({ ...options, address: above })).close();
+  await withObjects(options, connect, (objects) => writeHeader(objects, header));
+}
+
+/** Gives an empty address the header of the repository at `first`, which the key must open. One key then opens both. */
+export async function createSibling(options: RepositoryOptions, key: RepositoryKey, first: string): Promise<void> {
+  const firstOptions = { ...options, address: first };
+  const header = await withObjects(firstOptions, connectStore, (objects) => headerFor(partsOf(objects, options, key), key));
+  await withObjects(options, connectNew, async (objects) => {
+    if (((await readHeader(objects))?.id ?? header.id) !== header.id || (await objects.list('log/')).length === 0)
+      await writeHeader(objects, header);
+  });
+}
+
+/** Works like `readRepositoryHeader`, and also finds the repository of partition 0 below the address of a cluster's backup. */
+export async function findRepository(options: RepositoryOptions): Promise<{ header: RepositoryHeader | undefined; address: string }> {
+  try {
+    return { header: await readRepositoryHeader(options), address: options.address };
+  } catch (thrown) {
+    const address = partAddress(options.address, 0);
+    const header = isErrno(thrown, 'ENOTEMPTY') ? await readRepositoryHeader({ ...options, address }).catch(ignoreFailure) : undefined;
+    if (header === undefined) throw thrown;
+    return { header, address };
+  }
+}
+
+/** Works like `Repository.risks`, also before the repository exists. */
+export function storeRisks(options: RepositoryOptions): Promise<readonly Risk[]> {
+  return withObjects(options, connectStore, (objects) => objects.risks());
+}
+
+const partsOf = (objects: Objects, { clock, random, parityPercent }: RepositoryOptions, key: RepositoryKey): RepositoryParts =>
+  new RepositoryParts(objects, new Sealer(key, random), clock, random, parityPercent);
+
+/** Returns the slot of the key in force, or undefined if the repository is not encrypted. */
+export function readCurrentSlot(options: RepositoryOptions, key: RepositoryKey): Promise<KeySlot | undefined> {
+  return withObjects(options, connectStore, async (objects) => (await headerFor(partsOf(objects, options, key), key)).slots.at(-1));
+}
+
+/** @param record stores the key with its new slot durably */
+export function changeRepositoryKey(
+  options: RepositoryOptions,
+  key: RepositoryKey,
+  slotKey: SlotKey,
+  record: (key: RepositoryKey) => Promise<void>,
+  connect: Connect = connectStore,
+): ReturnType<typeof changeKey> {
+  return withObjects(options, connect, (objects) => changeKey(partsOf(objects, options, key), key, slotKey, record));
+}
+
+/** @throws OperatingError ENOENT if the prefix is empty; EXDEV if it holds another repository than the key's; EACCES for a wrong master key */
+export async function openRepository(options: RepositoryOptions, key: RepositoryKey, connect: Connect = connectStore): Promise<Repository> {
+  const objects = await Objects.open(await connect(options), options);
+  try {
+    objects.outlastsOutages = true;
+    const newParts = (): RepositoryParts => partsOf(objects, options, key);
+    return storeOf(newParts, await headerFor(newParts(), key), key);
+  } catch (thrown) {
+    objects.close();
+    throw thrown;
+  }
+}
+
+function storeOf(newParts: () => RepositoryParts, header: RepositoryHeader, key: RepositoryKey): Repository {
+  const store = newParts();
+  const { objects, log, rethrow } = store;
+  const manifestOf = async ({ number, state }: Point): Promise<Manifest> => {
+    const manifest = (await log.load()).points.get(number);
+    if (manifest?.transfer.target.id !== state.id)
+      throw objects.failure('ENOENT', `the backup no longer has the point in time "${state.name}"`);
+    return manifest;
+  };
+  let manifests: ReadonlyMap<number, Manifest> | undefined;
+  let check: Check | undefined;
+  return {
+    traffic: objects.traffic,
+    suspects: store.packs.suspects,
+    points: async () => [...(await log.load()).points].map(([number, manifest]) => pointOf(number, manifest)),
+    async unreadablePoints() {
+      const state = await log.load();
+      return expectedPoints(state).filter((number) => !state.points.has(number));
+    },
+    interrupted: async () => (await log.load()).head?.checkpoint?.transfer,
+    async incoming(transfer, options = {}) {
+      await repairHeader(objects, header).catch(ignoreFailure);
+      await finishKeyChange(store, key, header).catch(ignoreFailure);
+      return beginIncoming(store, transfer, options);
+    },
+    outgoing: async (point, path = []) => openOutgoing(store, await manifestOf(point), path).catch(rethrow),
+    async readFile(number, file) {
+      const tree = (manifests ??= (await log.load()).points).get(number)?.tree;
+      return tree && readFileRange(store, tree, file).catch(rethrow).catch(ignoreDamage);
+    },
+    accounts: async (point) => readAccounts(store, await manifestOf(point)).catch(rethrow),
+    definitions: async (point) => readDefinitions(store, await manifestOf(point)).catch(rethrow),
+    barriers: async (point, path) => readBarriers(store, (await manifestOf(point)).tree, path).catch(ignoreFailure),
+    expire: (points, { isThorough = false } = {}) => new Expiry(store, isThorough).run(points).catch(rethrow),
+    check: (options = {}) =>
+      (check = new Check(newParts(), header, options)).run().catch((thrown: unknown) => {
+        check = undefined;
+        return rethrow(thrown);
+      }),
+    findings: async () => check?.findings(),
+    risks: () => objects.risks(),
+    close: () => objects.close(),
+  };
+}

@@ -1,0 +1,169 @@
+/** Sends a point, or a part of it. It gathers the changes in windows, and fetches the data of a few windows ahead. */
+import { Buffer } from 'node:buffer';
+import { assert } from '../../../base/assert.js';
+import { isUuid } from '../../../base/data/ids.js';
+import { allSettled, ignoreFailure } from '../../../base/errors.js';
+import { checksum } from '../../../base/native/checksums.js';
+import type { Transfer } from '../../../metadata/index/schema/mirror-rows.js';
+import { NO_FILES } from '../../../engine/namespace/api/missing-files.js';
+import type { Outgoing } from '../../../engine/namespace/api/mirrors.js';
+import { type Change, CHANGE_DATA_BYTES_MAX, type Position, Resumption, type ShareChange } from '../../../engine/namespace/api/tree-changes.js';
+import { READ_BYTES, WINDOW_CHANGES, WINDOWS_AHEAD } from '../limits.js';
+import type { Manifest, Tree } from './log.js';
+import type { Found } from './packs/pack-reader.js';
+import type { RepositoryParts } from './parts.js';
+import { PointWalk, select, type Selection, type Step as WalkStep } from './point-walk.js';
+import { ACCOUNTS, decodePiece, type Piece, ROW, rowKey, slicePiece } from './rows.js';
+import { shareFrom, sharingSteps } from './shared-pieces.js';
+
+/** About what a change takes apart from its large fields. */
+const CHANGE_BYTES = 256;
+/** Measuring many small files costs much of their restore, so the manifest's totals serve instead. They count holes and shared data too. */
+const ESTIMATED_NODES_MIN = 10_000;
+
+type Step = WalkStep | ShareChange;
+
+function bytesOf(step: Step): number {
+  if (step.kind === 'piece') return step.extent?.bytes ?? 0;
+  if (step.kind === 'xattr') return step.value?.length ?? 0;
+  if (step.kind === 'node') return step.attributes.parts.length + step.attributes.target.length;
+  return step.kind === 'bucket' ? CHANGE_DATA_BYTES_MAX / 16 : 0;
+}
+
+/** A part of a tree is another state than the whole. */
+function transferOf({ source, path, target }: Transfer, names: readonly string[]): Transfer {
+  if (names.length === 0) return { source, path, target };
+  const within = Buffer.from(names.join('/'), 'latin1');
+  const id = checksum(Buffer.from(target.id), within).toString('hex');
+  assert(isUuid(id), 'a digest is hexadecimal');
+  return { source, path: `${path.replace(/\/$/, '')}/${within.toString()}`.slice(0, 8192), target: { ...target, id } };
+}
+
+export async function openOutgoing(store: RepositoryParts, { transfer, tree }: Manifest, path: readonly string[]): Promise<Outgoing> {
+  // Without its root, nothing of a point is left.
+  await store.trees.node(tree.root);
+  const isEstimated = path.length === 0 && tree.nodes >= ESTIMATED_NODES_MIN && tree.bytes / tree.nodes < READ_BYTES;
+  return new StoreOutgoing(store, await select(store, tree, path), transferOf(transfer, path), isEstimated ? tree : undefined);
+}
+
+export async function readAccounts(store: RepositoryParts, { tree, hasAccounts }: Manifest): Promise<Buffer | undefined> {
+  if (!hasAccounts) return undefined;
+  const pieces: Buffer[] = [];
+  for await (const [key, value] of store.trees.rows(tree.root, rowKey(ACCOUNTS, ROW.content), rowKey(ACCOUNTS, ROW.content + 1))) {
+    const { extent } = decodePiece(key, value);
+    if (extent !== undefined) pieces.push(await store.packs.readCached(extent));
+  }
+  return Buffer.concat(pieces);
+}
+
+export async function readDefinitions(store: RepositoryParts, { tree }: Manifest): Promise<Buffer | undefined> {
+  const pieces: Buffer[] = [];
+  for await (const [, value] of store.trees.rows(tree.root, rowKey(ACCOUNTS, ROW.xattr), rowKey(ACCOUNTS, ROW.xattr + 1)))
+    pieces.push(Buffer.from(value, 'latin1'));
+  return pieces.length === 0 ? undefined : Buffer.concat(pieces);
+}
+
+class StoreOutgoing implements Outgoing {
+  /** It names the files with damaged rows. Damaged data arrives as `lost` changes. */
+  missing = NO_FILES;
+
+  constructor(
+    private readonly store: RepositoryParts,
+    private readonly selection: Selection,
+    readonly transfer: Transfer,
+    private readonly totals: Pick<Tree, 'nodes' | 'bytes'> | undefined,
+  ) {}
+
+  async *changes(from?: Position, _mayReuse?: boolean, mayShare = false): AsyncGenerator<readonly Change[], void, undefined> {
+    const ahead: Promise<Change[][]>[] = [];
+    const walk = new PointWalk(this.store, this.selection);
+    this.missing = walk.missing;
+    try {
+      for await (const window of this.#windows(from, mayShare, walk)) {
+        const fetched = this.#fetch(window);
+        // The failure is thrown when the window's turn comes.
+        fetched.catch(ignoreFailure);
+        if (ahead.push(fetched) > WINDOWS_AHEAD) yield* (await ahead.shift()) ?? [];
+      }
+      while (ahead.length > 0) yield* (await ahead.shift()) ?? [];
+    } catch (thrown) {
+      throw this.store.failureOf(thrown);
+    } finally {
+      await allSettled(ahead);
+    }
+  }
+
+  /** Yields what the receiver lacks. No piece with data is longer than one change. */
+  async *#windows(
+    from: Position | undefined,
+    mayShare: boolean,
+    walk = new PointWalk(this.store, this.selection),
+  ): AsyncGenerator<readonly Step[], void, undefined> {
+    const resumption = new Resumption(from);
+    const shared = sharingSteps();
+    let [window, bytes] = [[] as Step[], 0];
+    for await (const steps of walk.steps())
+      for (const step of mayShare ? steps.flatMap(shared) : steps)
+        for (const part of 'offset' in step ? divide(step, resumption.contentOffset) : resumption.needs(step) ? [step] : []) {
+          window.push(part);
+          bytes += bytesOf(part);
+          if (bytes < READ_BYTES && window.length < WINDOW_CHANGES) continue;
+          yield window;
+          [window, bytes] = [[], 0];
+        }
+    resumption.end();
+    if (window.length > 0) yield window;
+  }
+
+  /** Returns the changes of a window in batches. */
+  async #fetch(window: readonly Step[]): Promise<Change[][]> {
+    const found = await this.store.packs.readAll(window.flatMap((step) => (step.kind === 'piece' && step.extent) || []));
+    const batches: Change[][] = [];
+    let bytes = Infinity;
+    for (const step of window) {
+      if (bytes >= CHANGE_DATA_BYTES_MAX) [batches[batches.length], bytes] = [[], 0];
+      bytes += CHANGE_BYTES + bytesOf(step);
+      if (step.kind !== 'piece') batches.at(-1)?.push(step);
+      else batches.at(-1)?.push(...contentOf(step, step.extent && found.get(step.extent)));
+    }
+    return batches;
+  }
+
+  async measure(signal: AbortSignal, from?: Position, mayShare = false): Promise<{ count: number; bytes: number }> {
+    if (this.totals !== undefined && (from?.count ?? 0) === 0) return { count: this.totals.nodes, bytes: this.totals.bytes };
+    const total = { count: from?.count ?? 0, bytes: 0 };
+    try {
+      for await (const window of this.#windows(from, mayShare)) {
+        this.store.objects.throwIfAborted(signal);
+        for (const step of window)
+          if ('offset' in step) total.bytes += bytesOf(step);
+          else total.count++;
+      }
+    } catch (thrown) {
+      throw this.store.failureOf(thrown);
+    }
+    return total;
+  }
+}
+
+/** Turns what was found of a piece into changes. The rest is lost. */
+function contentOf({ offset, bytes, extent }: Piece, found: readonly Found[] = []): Change[] {
+  const changes: Change[] = [];
+  let at = offset;
+  for (const { data, ...part } of found) {
+    const start = offset + part.offset - (extent?.offset ?? 0);
+    if (start > at) changes.push({ kind: 'lost', offset: at, bytes: start - at });
+    changes.push({ kind: 'data', offset: start, bytes: data.length, data });
+    at = start + data.length;
+  }
+  if (at < offset + bytes) changes.push({ kind: 'lost', offset: at, bytes: offset + bytes - at });
+  return changes;
+}
+
+function divide(piece: Extract<Step, { offset: number }>, from: number): Step[] {
+  if (piece.kind === 'share') return shareFrom(piece, from);
+  const [parts, end] = [[] as Step[], piece.offset + piece.bytes];
+  const bytes = piece.extent === undefined ? piece.bytes : CHANGE_DATA_BYTES_MAX;
+  for (let at = Math.max(from, piece.offset); at < end; at += bytes) parts.push({ kind: 'piece', ...slicePiece(piece, at, at + bytes) });
+  return parts;
+}

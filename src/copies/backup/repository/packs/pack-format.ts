@@ -1,0 +1,142 @@
+/**
+ * The names and the indexes of packs. A pack is a sequence of bytes, to which extents refer by offset. A later generation of a pack keeps
+ * only some ranges of it, under the same offsets, so no tree changes when a pack is rewritten.
+ */
+import { Buffer } from 'node:buffer';
+import type { Random } from '../../../../base/async/clock.js';
+import { ByteReader, ByteWriter, DecodeError } from '../../../../base/data/bytes.js';
+import { rank } from '../../../../base/data/sorted.js';
+import { READ_BYTES, WINDOW_CHANGES } from '../../limits.js';
+import type { Objects, StoredObject } from './objects.js';
+import { SALT_BYTES, tableBytes } from './sealer.js';
+
+/** Twenty hexadecimal digits: eight for the run that wrote the pack, and twelve random ones. */
+export type PackId = string;
+const ID_BYTES = 10;
+const FRAME_BYTES_MAX = 65_536;
+
+export interface Extent {
+  readonly pack: PackId;
+  readonly offset: number;
+  readonly bytes: number;
+}
+
+/** The start and the end of each range in turn, ascending. Ranges do not touch. */
+export type Ranges = readonly number[];
+
+export interface PackIndex {
+  readonly salt: Buffer;
+  readonly frameBytes: number;
+  readonly ranges: Ranges;
+  readonly table: Buffer;
+}
+
+export interface PackObject extends StoredObject {
+  readonly generation: number;
+}
+
+export interface ListedPack {
+  readonly id: PackId;
+  /** The oldest comes first. There is at least one. */
+  readonly generations: readonly PackObject[];
+}
+
+const hex8 = (value: number): string => value.toString(16).padStart(8, '0');
+export const newPackId = (run: number, random: Random): PackId => hex8(run) + Buffer.from(random.bytes(ID_BYTES - 4)).toString('hex');
+export const firstPackId = (run: number): PackId => hex8(run).padEnd(2 * ID_BYTES, '0');
+export const runOf = (id: PackId): number => parseInt(id.slice(0, 8), 16);
+export const runPrefix = (run: number): string => `packs/${hex8(run)}/`;
+export const packPrefix = (id: PackId): string => runPrefix(runOf(id)) + id.slice(8);
+export const packKey = (id: PackId, generation: number): string => `${packPrefix(id)}-${hex8(generation)}`;
+
+/** Yields the packs in the order of their ids, a page at a time. It ignores other objects. */
+export async function* listPacks(objects: Objects, prefix = 'packs/'): AsyncGenerator<readonly ListedPack[], void, undefined> {
+  let page: { id: PackId; generations: PackObject[] }[] = [];
+  for await (const listed of objects.pages(prefix)) {
+    // The generations of the last pack may continue on this page.
+    if (page.length > 1) yield page.slice(0, -1);
+    page = page.slice(-1);
+    for (const object of listed) {
+      const [, run, rest = '', generation = ''] = /^packs\/([\da-f]{8})\/([\da-f]{12})-([\da-f]{8})$/.exec(object.key) ?? [];
+      if (run === undefined) continue;
+      if (page.at(-1)?.id !== run + rest) page.push({ id: run + rest, generations: [] });
+      page.at(-1)?.generations.push({ ...object, generation: parseInt(generation, 16) });
+    }
+  }
+  yield page;
+}
+
+export function putExtent(to: ByteWriter, { pack, offset, bytes }: Extent): ByteWriter {
+  return to.bytes(Buffer.from(pack, 'hex')).varint(offset).varint(bytes);
+}
+
+/** @throws DecodeError */
+export function getExtent(reader: ByteReader): Extent {
+  return { pack: reader.bytes(ID_BYTES).toString('hex'), offset: reader.varint(), bytes: reader.varint() };
+}
+
+export function* eachRange(ranges: Ranges): Generator<readonly [start: number, end: number], void, undefined> {
+  for (let at = 0; at < ranges.length; at += 2) yield [ranges[at] ?? 0, ranges[at + 1] ?? 0];
+}
+
+export const rangeBytes = (ranges: Ranges): number => ranges.reduce((sum, bound, at) => sum + (at % 2 === 0 ? -bound : bound), 0);
+
+export function covers(ranges: Ranges, start: number, end: number): boolean {
+  const at = rank(ranges, start);
+  return at % 2 === 1 && end <= (ranges[at] ?? 0);
+}
+
+export const coversAll = (ranges: Ranges, needed: Ranges): boolean => subtract(needed, ranges).length === 0;
+
+/** Returns the parts of `ranges` that lie outside `others`. */
+export function subtract(ranges: Ranges, others: Ranges): number[] {
+  const left: number[] = [];
+  for (const [start, end] of eachRange(ranges)) {
+    const [from, to] = [rank(others, start), rank(others, end - 1)];
+    if (from % 2 === 0) left.push(start);
+    for (let at = from; at < to; at++) left.push(others[at] ?? 0);
+    if (to % 2 === 0) left.push(end);
+  }
+  return left;
+}
+
+/** Yields the ranges of a pack as extents, in groups that fit one read. */
+export function* readsOf(pack: PackId, ranges: Ranges): Generator<readonly Extent[], void, undefined> {
+  let [group, total] = [[] as Extent[], 0];
+  for (const [start, end] of eachRange(ranges))
+    for (let offset = start; offset < end;) {
+      const bytes = Math.min(end - offset, READ_BYTES - total);
+      group.push({ pack, offset, bytes });
+      [offset, total] = [offset + bytes, total + bytes];
+      if (total < READ_BYTES && group.length < WINDOW_CHANGES) continue;
+      yield group;
+      [group, total] = [[], 0];
+    }
+  if (group.length > 0) yield group;
+}
+
+export function addRange(ranges: number[], start: number, end: number): void {
+  const [from, to] = [rank(ranges, start - 1), rank(ranges, end)];
+  ranges.splice(from, to - from, ...(from % 2 === 0 ? [start] : []), ...(to % 2 === 0 ? [end] : []));
+}
+
+export function encodeIndex({ salt, frameBytes, ranges, table }: PackIndex): Buffer {
+  const to = new ByteWriter()
+    .bytes(salt)
+    .varint(frameBytes)
+    .varint(ranges.length / 2);
+  ranges.forEach((bound, at) => to.varint(bound - (ranges[at - 1] ?? 0)));
+  return to.bytes(table).view();
+}
+
+/** @throws DecodeError */
+export function decodeIndex(content: Buffer): PackIndex {
+  const reader = new ByteReader(content);
+  const [salt, frameBytes, count] = [reader.bytes(SALT_BYTES), reader.varint(), reader.varint()];
+  if (frameBytes === 0 || frameBytes > FRAME_BYTES_MAX) throw new DecodeError('invalid size of a frame');
+  const ranges: number[] = [];
+  while (ranges.length < 2 * count) ranges.push((ranges.at(-1) ?? 0) + reader.varint());
+  const table = reader.bytes(tableBytes(rangeBytes(ranges), frameBytes));
+  reader.end();
+  return { salt, frameBytes, ranges, table };
+}

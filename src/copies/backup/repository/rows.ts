@@ -1,0 +1,129 @@
+/** The rows of a point's tree. A key is a node's id, the kind of the row, and what tells rows of that kind apart. README.md lists them. */
+import { Buffer } from 'node:buffer';
+import type { Time } from '../../../base/async/clock.js';
+import { ByteReader, ByteWriter, DecodeError } from '../../../base/data/bytes.js';
+import { getAttributes, getBucket, putAttributes, putBucket } from '../../../engine/namespace/api/change-codec.js';
+import type { CarriedBucket, NamePlace, NodeAttributes, NodeId, VersionPlace } from '../../../engine/namespace/api/tree-changes.js';
+import { type Extent, getExtent, putExtent } from './packs/pack-format.js';
+
+/** The rows before `name` belong to the node itself, and are replaced with it. */
+export const ROW = { attributes: 0, linked: 1, xattr: 2, content: 3, bucket: 4, name: 5, version: 6, end: 7 } as const;
+/** The content of this node is the accounts, and its extended attributes are the pieces of the definitions. */
+export const ACCOUNTS: NodeId = 0;
+const NUMBER_BYTES = 7;
+const KEY_HEAD_BYTES = NUMBER_BYTES + 1;
+
+/** A range of a file. Without an extent, the sender had lost it. */
+export interface Piece {
+  readonly offset: number;
+  readonly bytes: number;
+  readonly extent: Extent | undefined;
+}
+
+export interface Link {
+  /** It is 0 for a delete marker. */
+  readonly id: NodeId;
+  readonly place: NamePlace | VersionPlace;
+  readonly deleted?: Time | undefined;
+}
+
+const scratch = new ByteWriter();
+const textOf = (written: ByteWriter): string => written.view().toString('latin1');
+const readerOf = (value: string): ByteReader => new ByteReader(Buffer.from(value, 'latin1'));
+
+/** Returns a number up to 2^53, highest byte first. */
+function numberText(value: number): string {
+  const [high, low] = [Math.floor(value / 2 ** 32), value >>> 0];
+  return String.fromCharCode(
+    high >>> 16,
+    (high >>> 8) & 0xff,
+    high & 0xff,
+    low >>> 24,
+    (low >>> 16) & 0xff,
+    (low >>> 8) & 0xff,
+    low & 0xff,
+  );
+}
+
+function numberAt(key: string, start: number): number {
+  if (key.length < start + NUMBER_BYTES) throw new DecodeError('invalid key');
+  let value = 0;
+  for (let at = start; at < start + NUMBER_BYTES; at++) value = value * 256 + key.charCodeAt(at);
+  return value;
+}
+
+export const rowKey = (id: NodeId, kind: number, rest = ''): string => numberText(id) + String.fromCharCode(kind) + rest;
+export const idOf = (key: string): NodeId => numberAt(key, 0);
+export const kindOf = (key: string): number => key.charCodeAt(NUMBER_BYTES);
+export const xattrName = (key: string): string => key.slice(KEY_HEAD_BYTES);
+
+export function encodeAttributes(attributes: NodeAttributes): string {
+  putAttributes(scratch.reset(), attributes);
+  return textOf(scratch);
+}
+
+export const decodeAttributes = (value: string): NodeAttributes => getAttributes(readerOf(value));
+
+/** Decodes only the size, which follows the mode, the owner, the group and the device. */
+export function sizeOf(attributes: string): number {
+  const reader = readerOf(attributes.slice(0, 40));
+  for (let skipped = 0; skipped < 4; skipped++) reader.varint();
+  return reader.varint();
+}
+
+export function encodeBucket(bucket: CarriedBucket): string {
+  putBucket(scratch.reset(), bucket);
+  return textOf(scratch);
+}
+
+export const decodeBucket = (value: string): CarriedBucket => getBucket(readerOf(value));
+
+/** A piece is found by its end, so the first row from this key on is the first piece that ends at `end` or later. */
+export const pieceKey = (id: NodeId, end: number): string => rowKey(id, ROW.content, numberText(end));
+
+export function encodePiece({ bytes, extent }: Piece): string {
+  return textOf(extent === undefined ? scratch.reset().u8(0).varint(bytes) : putExtent(scratch.reset().u8(1), extent));
+}
+
+export function decodePiece(key: string, value: string): Piece {
+  const reader = readerOf(value);
+  const extent = reader.u8() === 0 ? undefined : getExtent(reader);
+  const bytes = extent?.bytes ?? reader.varint();
+  const offset = numberAt(key, KEY_HEAD_BYTES) - bytes;
+  if (bytes === 0 || offset < 0) throw new DecodeError('invalid range of a file');
+  return { offset, bytes, extent };
+}
+
+/** Returns the part of a piece between two offsets of the file. They must overlap it. */
+export function slicePiece({ offset, bytes, extent }: Piece, from: number, to: number): Piece {
+  const [start, end] = [Math.max(offset, from), Math.min(offset + bytes, to)];
+  return {
+    offset: start,
+    bytes: end - start,
+    extent: extent && { pack: extent.pack, offset: extent.offset + start - offset, bytes: end - start },
+  };
+}
+
+export const definitionsKey = (offset: number): string => rowKey(ACCOUNTS, ROW.xattr, numberText(offset));
+
+export const nameKey = (parent: NodeId, name: string): string => rowKey(parent, ROW.name, name);
+
+/** Links are sorted as a pool sends them, so a restore reads the packs in the order in which they were written. */
+export function linkKey({ place }: Link): string {
+  return place.kind === 'name' ? nameKey(place.parent, place.name) : rowKey(place.bucket, ROW.version, place.key + numberText(place.order));
+}
+
+export function encodeLink({ id, place, deleted }: Link): string {
+  scratch.reset().varint(id);
+  if (place.kind === 'version') scratch.varint(place.version);
+  return textOf(deleted === undefined ? scratch : scratch.varint(deleted.seconds).varint(deleted.nanoseconds));
+}
+
+export function decodeLink(key: string, value: string): Link {
+  const [directory, rest, reader] = [numberAt(key, 0), key.slice(KEY_HEAD_BYTES), readerOf(value)];
+  const id = reader.varint();
+  if (kindOf(key) === ROW.name) return { id, place: { kind: 'name', parent: directory, name: rest } };
+  const order = numberAt(key, key.length - NUMBER_BYTES);
+  const place = { kind: 'version', bucket: directory, key: rest.slice(0, -NUMBER_BYTES), version: reader.varint(), order } as const;
+  return { id, place, deleted: id === 0 ? { seconds: reader.varint(), nanoseconds: reader.varint() } : undefined };
+}

@@ -1,0 +1,90 @@
+/** Restores a point in time into a directory, which is writable afterwards. An interrupted restore continues when it is repeated. */
+import { isErrno, refuse, asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
+import type { Transfer } from '../../metadata/index/schema/mirror-rows.js';
+import { pump } from './transfer/pump.js';
+import { choosePoint, type PointChoice } from './choose-point.js';
+import { RestorePlanner, type PlanOptions } from './restore-planner.js';
+import { incompleteOf, type ReceiveResult } from './results.js';
+import { shown, type Site, stored, type Work } from './site.js';
+import type { Destination, Download } from './destination.js';
+import { parseDefinitions } from './carried-definitions.js';
+import { chooseParts, type OpenPart } from './choose-parts.js';
+import { joinedDownload } from './joined-download.js';
+import { partNotes } from './part-record.js';
+
+export type RestoreOptions = PointChoice & PlanOptions;
+
+async function refuseMirror(site: Site, into: readonly string[]): Promise<void> {
+  // A mirror would take a later state of its source in place of its files.
+  const { holds, receipt } = (await site.mirrors.at(stored(into))) ?? {};
+  if (holds !== undefined && receipt?.promotes !== true) refuse('ENOTEMPTY', `${shown(into)} is a mirror`, 'Restore into a new directory.');
+}
+
+export async function restore(site: Site, destination: Destination, options: RestoreOptions, work: Work): Promise<ReceiveResult> {
+  await refuseMirror(site, options.into);
+  const point = await choosePoint(destination, options);
+  const download = await destination.download(point, options.path, options.accounts);
+  const result = await receive(site, download, point.at, options, work);
+  const { cluster, path = [] } = parseDefinitions(download.definitions?.toString()) ?? {};
+  return { ...result, notes: [...result.notes, ...(cluster === undefined ? [] : partNotes(cluster, stored([...path, ...options.path])))] };
+}
+
+/** Restores the backup of a whole cluster as one tree, in which each split bucket is whole. @param own the partition to whose points the choice refers */
+export async function restoreCluster(site: Site, open: OpenPart, own: number, options: RestoreOptions, work: Work): Promise<ReceiveResult> {
+  await refuseMirror(site, options.into);
+  const parts = await chooseParts(open, own, options);
+  const notes = [...parts.notes];
+  const download = await joinedDownload(open, parts, stored(options.path), options.accounts, notes);
+  const result = await receive(site, download, Math.min(...parts.newest.map(({ point }) => point.at)), options, work);
+  return { ...result, notes: [...result.notes, ...notes] };
+}
+
+async function receive(site: Site, download: Download, at: number, options: RestoreOptions, work: Work): Promise<ReceiveResult> {
+  const into = stored(options.into);
+  const { transfer } = download.outgoing;
+  if (transfer.base !== undefined) refuse('EPROTO', 'the destination offers only changes, and not the whole tree');
+  const planner = await RestorePlanner.open(site, download, options);
+  const incoming = await site.mirrors
+    .incoming({ pool: site.id, path: into, transfer, from: 'any', promote: true, plan: () => planner.plan() })
+    .catch((thrown: unknown) => explainRefusal(site, options.into, transfer, thrown));
+  const { snapshot, notes } = await pump(download.outgoing, incoming, 'receiving', work).catch((thrown: unknown) =>
+    explainFailure(site, options.into, thrown),
+  );
+  // A backup does not hold the writers of objects.
+  if (!planner.isCopy) await site.pool.namespace.ownerQuotas.recountUsers();
+  return {
+    ...incompleteOf(options.into, [download.outgoing.missing, await site.mirrors.knownMissing(into)], download.damaged),
+    into: shown(options.into),
+    snapshot: planner.isCopy ? '' : snapshot.name,
+    state_at: at,
+    is_full: true,
+    notes: [...notes, ...planner.notes],
+  };
+}
+
+const abortHint = (into: readonly string[]): string =>
+  `To free what has arrived instead, run "ostraka receive POOL --into ${shown(into)} --abort".`;
+
+async function isInterrupted(site: Site, into: readonly string[]): Promise<boolean> {
+  return (await site.mirrors.at(stored(into)).catch(ignoreFailure))?.receipt?.phase === 'staging';
+}
+
+async function explainRefusal(site: Site, into: readonly string[], transfer: Transfer, thrown: unknown): Promise<never> {
+  if (!isErrno(thrown, 'ENOTEMPTY')) throw thrown;
+  if (await isInterrupted(site, into))
+    refuse(
+      'ENOTEMPTY',
+      `${shown(into)} has got other files since its restore was interrupted`,
+      `To continue, move them away, or repeat the command with another --into and with --exact if you need that. ${abortHint(into)}`,
+    );
+  const isDone = (await site.states(into)).some(({ state }) => state.id === transfer.target.id);
+  const why = isDone ? ', because an earlier restore of this point is complete' : '';
+  const perhaps = isDone ? '' : ' If a restore was interrupted while its files were published, the pool has completed it.';
+  return refuse('ENOTEMPTY', `${shown(into)} is not empty${why}`, `Restore into a new directory, and move the files from there.${perhaps}`);
+}
+
+async function explainFailure(site: Site, into: readonly string[], thrown: unknown): Promise<never> {
+  const { code, message, hint = '', disk, path } = asOperatingError(thrown);
+  if (!(await isInterrupted(site, into))) throw thrown;
+  throw new OperatingError(code, message, { hint: `${hint} Repeat the command to continue. ${abortHint(into)}`.trim(), disk, path });
+}

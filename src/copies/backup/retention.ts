@@ -1,0 +1,45 @@
+/** Decides which points in time a `--keep` lets expire. The periods are those of the snapshot schedule. */
+import { refuse } from '../../base/errors.js';
+import { parseCount } from '../../base/values/number.js';
+import { activePeriods, expired, formatSchedule, NO_SCHEDULE, PERIODS, type Schedule } from '../../pool/jobs/snapshot-schedule.js';
+import { SCHEDULE_COUNT_MAX } from '../../pool/limits.js';
+
+export const formatKeep = (keep: Schedule): string => formatSchedule(keep).replaceAll(' ', ',');
+
+/** Parses "hourly=24,daily=30", also with spaces or colons. Returns undefined for "all". @throws OperatingError EINVAL */
+export function parseKeep(text: string): Schedule | undefined {
+  if (/^\s*(all|forever)\s*$/i.test(text)) return undefined;
+  const invalid = (): never =>
+    refuse(
+      'EINVAL',
+      `"${text}" is not a valid value for --keep`,
+      `Give counts such as hourly=24,daily=30, of up to ${SCHEDULE_COUNT_MAX} in all. The periods are ${PERIODS.join(', ')}.`,
+    );
+  const keep = { ...NO_SCHEDULE };
+  const words = text
+    .toLowerCase()
+    .replace(/\s*[=:]\s*/g, '=')
+    .split(/[\s,;]+/);
+  for (const word of words.filter((each) => each !== '')) {
+    const [, name, count = ''] = /^(\w+)=(.+)$/.exec(word) ?? [];
+    const period = PERIODS.find((each) => each === name && keep[each] === 0) ?? invalid();
+    keep[period] = parseCount(count) ?? invalid();
+  }
+  const total = PERIODS.reduce((sum, period) => sum + keep[period], 0);
+  return activePeriods(keep).length > 0 && total <= SCHEDULE_COUNT_MAX ? keep : invalid();
+}
+
+/**
+ * Returns the points that are neither the newest nor the first of a period that is kept. Later points of a period therefore displace
+ * nothing but each other, however many there are.
+ * @param points in the order in which they were made
+ */
+export function expiredPoints<T>(keep: Schedule | undefined, points: readonly T[], secondsOf: (point: T) => number): T[] {
+  const dated = points.map((point) => ({
+    point,
+    created: { seconds: secondsOf(point), nanoseconds: 0 },
+    scheduled: true,
+    heldUntilSeconds: 0,
+  }));
+  return expired(keep ?? NO_SCHEDULE, dated, 0).flatMap((each) => (each === dated.at(-1) ? [] : [each.point]));
+}

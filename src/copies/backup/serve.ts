@@ -1,0 +1,277 @@
+/**
+ * The serving end of a session over ssh, which `ostraka backup serve` connects to the daemon. ssh/README.md describes the
+ * protocol. A confined session trusts nothing that the source says: it only adds states below its directory, and reads them.
+ */
+import { Buffer } from 'node:buffer';
+import { repeatEvery } from '../../base/async/repeat-every.js';
+import type { Uuid } from '../../base/data/ids.js';
+import { asOperatingError, ignoreFailure, refuse } from '../../base/errors.js';
+import { plural } from '../../base/plural.js';
+import type { Transfer } from '../../metadata/index/schema/mirror-rows.js';
+import { PRESENT_FILES } from '../../engine/namespace/api/present-files.js';
+import type { KeptState, Outgoing, PoolOutgoing } from '../../engine/namespace/api/mirrors.js';
+import { isSamePosition, START } from '../../engine/namespace/api/tree-changes.js';
+import { SNAPSHOTS_MAX } from '../../engine/namespace/limits.js';
+import { barriersAbove } from '../../engine/history/mirrors/tree-settings.js';
+import type { BytePipe } from './transfer/byte-pipe.js';
+import { readChanges } from './transfer/pump.js';
+import { Channel, connectionLost, unexpected } from './ssh/channel.js';
+import * as protocol from './ssh/protocol.js';
+import { StreamReader } from './stream/stream-format.js';
+import type { Schedule } from '../../pool/jobs/snapshot-schedule.js';
+import { exportDefinitions, keepDefinitions, keptDefinitions, stateAt } from './carried-definitions.js';
+import type { ServeResult } from './results.js';
+import { expiredPoints, parseKeep } from './retention.js';
+import { shown, type Site, stored, type Work } from './site.js';
+import { applyStream, writeStream } from './streams.js';
+
+const PROGRESS_MS = 500;
+/** A source needs a few requests for each transfer. The limit bounds what one session can add to the audit log's line. */
+const REQUESTS_MAX = 100;
+
+export interface ServeOptions {
+  /** The name of this pool. */
+  readonly pool: string;
+  /** The directory to which the session is confined. */
+  readonly confinedTo?: readonly string[] | undefined;
+  /** It takes the place of the source's. */
+  readonly keep?: Schedule | undefined;
+  /** A confined session accepts accounts. */
+  readonly accounts: boolean;
+}
+
+type RequestOf<Kind> = Extract<protocol.Request, { kind: Kind }>;
+
+export class ServedSession {
+  readonly #channel: Channel<protocol.Request, protocol.Reply>;
+  readonly #result = { received: [] as string[], expired_points: 0, downloads: 0 };
+  #path: readonly string[] | undefined;
+  #opened: { readonly outgoing: Outgoing; readonly accounts: Buffer | undefined } | undefined;
+  /** Within a stream, the two ends cannot find the next request after a failure. */
+  #isInStream = false;
+
+  constructor(
+    private readonly site: Site,
+    private readonly options: ServeOptions,
+    pipes: { readonly input: BytePipe; readonly output: BytePipe },
+    private readonly work: Work,
+  ) {
+    this.#channel = new Channel(pipes.input, pipes.output, protocol.requestSchema, site.clock);
+  }
+
+  /** Answers requests until the source ends the session. @throws the error of the last request, which the source has got too */
+  async run(): Promise<ServeResult> {
+    const stop = repeatEvery(this.site.clock, PROGRESS_MS, () =>
+      this.#channel.offer({ kind: 'progress', progress: this.work.gauge.report() }),
+    );
+    let failure: unknown;
+    try {
+      for (let request, count = 0; (request = await this.#next()) !== undefined;) {
+        if (Buffer.isBuffer(request) || (request.kind !== 'read' && request.kind !== 'check' && count++ >= REQUESTS_MAX)) unexpected();
+        failure = await this.#handle(request).catch((thrown: unknown) => {
+          const error = asOperatingError(thrown);
+          if (this.#isInStream) throw error;
+          this.#report(error);
+          return error;
+        });
+      }
+    } catch (thrown) {
+      this.#report(thrown);
+      throw thrown;
+    } finally {
+      stop();
+    }
+    if (failure !== undefined) throw asOperatingError(failure);
+    return this.#result;
+  }
+
+  #report(thrown: unknown): void {
+    const { code, message, hint } = asOperatingError(thrown);
+    this.#channel.send({ kind: 'error', code, message, hint }).catch(ignoreFailure);
+  }
+
+  async #next(): Promise<Exclude<protocol.Request, { kind: 'ping' }> | Buffer | undefined> {
+    for (;;) {
+      const next = await this.#channel.read();
+      if (next === undefined || Buffer.isBuffer(next) || next.kind !== 'ping') return next;
+    }
+  }
+
+  #answer(answer: object): Promise<void> {
+    return this.#channel.send({ kind: 'answer', answer });
+  }
+
+  async #handle(request: Exclude<protocol.Request, { kind: 'ping' }>): Promise<void> {
+    this.work.gauge.begin('connecting');
+    if (request.kind === 'hello') return this.#answer(await this.#hello(request));
+    const path = this.#path ?? unexpected();
+    if (request.kind === 'receive') return this.#answer(await this.#receive(path, request));
+    if (request.kind === 'check') return this.#answer(await this.#check(path, request));
+    if (request.kind === 'read') {
+      const found = await (await this.#outgoing(path, request.state, [])).readFile(request.file);
+      return this.#answer({ found: found && { ...found, data: found.data.toString('base64') } });
+    }
+    if (request.kind === 'open') {
+      if (request.accounts) this.#refuseIfConfined("read this pool's accounts");
+      const outgoing = await this.#outgoing(path, request.state, request.path);
+      this.#opened = { outgoing, accounts: request.accounts ? await this.site.exportAccounts() : undefined };
+      return this.#answer({ transfer: outgoing.transfer, ...(await this.#surroundings(path, request)) });
+    }
+    this.#result.downloads++;
+    await writeStream(
+      { ...(this.#opened ?? unexpected()), from: request.from, takesShares: request.takesShares },
+      (pieces) => this.#channel.sendData(pieces),
+      this.work,
+    );
+  }
+
+  #refuseIfConfined(what: string): void {
+    if (this.options.confinedTo !== undefined)
+      refuse('EPERM', `the forced command of this ssh key does not let the source ${what}`, 'Use a key without a forced command for this.');
+  }
+
+  async #hello({ version, pool, path }: RequestOf<'hello'>): Promise<protocol.Hello> {
+    const { site, options } = this;
+    const { confinedTo = [] } = options;
+    if (version !== protocol.PROTOCOL_VERSION)
+      refuse('ENOTSUP', 'the two machines speak different versions of the protocol', 'Upgrade Ostraka on the older one.');
+    if (pool !== options.pool || confinedTo.some((name, at) => path[at] !== name))
+      refuse(
+        'EPERM',
+        `this ssh key reaches only ${shown(confinedTo)} in the pool "${options.pool}"`,
+        'Change the address, or the forced command.',
+      );
+    this.#path = path;
+    // In this order, a state that is being published appears in at least one of the two.
+    const { holds, receipt } = (await site.mirrors.at(stored(path))) ?? {};
+    const states = (await site.states(path)).map(({ state, snapshot, isReceived }) => ({ state, snapshot: snapshot.name, isReceived }));
+    return {
+      states,
+      holds: holds?.state,
+      interrupted: receipt?.transfer,
+      isExtended: true,
+      takesEarlierBase: holds?.state.name === PRESENT_FILES,
+    };
+  }
+
+  async #receive(path: readonly string[], { transfer, force, ...request }: RequestOf<'receive'>): Promise<protocol.Published> {
+    const { site, options, work } = this;
+    const isConfined = options.confinedTo !== undefined;
+    if (force) this.#refuseIfConfined('use --force');
+    // Each run would copy the copy again.
+    if (transfer.source === site.id && `${shown(path)}/`.startsWith(transfer.path.replace(/\/?$/, '/')))
+      refuse('EINVAL', `${shown(path)} lies inside the directory that the backup copies`, 'Give the address of another pool.');
+    const requested = isConfined || request.keep === undefined ? undefined : parseKeep(request.keep);
+    const keep = request.keepsAll === true ? undefined : (options.keep ?? requested);
+    // A source must not get round this pool's counts to use up its snapshots.
+    if (options.keep !== undefined && keep === undefined && site.pool.namespace.snapshots.all().length >= SNAPSHOTS_MAX / 2)
+      refuse('EMLINK', 'the pool has too many snapshots to take a state without expiring any', 'Accept the recovery of the source first.');
+    // This comes first too, because a lower count is the way to make room in a full pool.
+    let expired = await this.#expire(path, keep);
+    const incoming = await site.mirrors
+      .incoming({ pool: site.id, path: stored(path), transfer, from: 'any', force, adopt: request.adopt && !isConfined })
+      .catch((thrown: unknown) => this.#explainRefusal(path, transfer, thrown));
+    const reader = new StreamReader({
+      next: async () => {
+        const piece = (await this.#next()) ?? connectionLost();
+        return { value: Buffer.isBuffer(piece) ? piece : unexpected() };
+      },
+    });
+    this.#isInStream = true;
+    try {
+      await this.#answer({ position: incoming.position, takesShares: incoming.takesShares });
+      const header = await reader.header();
+      if (header.transfer.target.id !== transfer.target.id || !isSamePosition(header.from, incoming.position)) unexpected();
+    } catch (thrown) {
+      await incoming.close();
+      throw thrown;
+    }
+    const received = await applyStream(reader, incoming, work);
+    this.#isInStream = false;
+    this.#result.received.push(received.snapshot.name);
+    const notes = [...received.notes];
+    if (reader.accounts !== undefined)
+      notes.push(...(await site.importAccounts(transfer.source, reader.accounts, options.accounts || !isConfined)));
+    if (request.definitions !== undefined)
+      notes.push(...(await keepDefinitions(site, received.snapshot, path, request.definitions, options.accounts || !isConfined)));
+    if (request.keep !== undefined && (isConfined || options.keep !== undefined))
+      notes.push('The receiver ignores the --keep of this backup. Its own "ostraka backup serve --keep" decides what expires.');
+    expired += await this.#expire(path, keep);
+    return { expired, notes, missing: await site.mirrors.knownMissing(stored(path), received.snapshot) };
+  }
+
+  /** The mirror store words its hints for `ostraka receive`. */
+  async #explainRefusal(path: readonly string[], { base }: Transfer, thrown: unknown): Promise<never> {
+    const { site, options } = this;
+    const { code, message } = asOperatingError(thrown);
+    const force = `run the backup with --force${options.confinedTo === undefined ? '' : ', and with a key that has no forced command'}`;
+    const isWritable = site.pool.readOnlyReason === undefined && (await site.mirrors.at(stored(path))) === undefined;
+    if (code === 'EROFS' && isWritable && (await site.states(path)).some(({ state }) => state.id === base?.id))
+      refuse('ENOTEMPTY', `${shown(path)} is not a mirror any more`, `It may have been promoted. To make it one again, ${force}.`);
+    if (code !== 'ESTALE' && code !== 'EXDEV' && code !== 'ENOTEMPTY') throw thrown;
+    return refuse(code, message, `Give the backup another directory, or ${force}. A snapshot then keeps the present files.`);
+  }
+
+  /** The periods are those in which the states have arrived. A source can forge the times of its states, but not these. */
+  async #expire(path: readonly string[], keep: Schedule | undefined): Promise<number> {
+    const { site } = this;
+    // The states of a promoted directory are the operator's.
+    if (keep === undefined || (await site.mirrors.at(stored(path)))?.holds === undefined) return 0;
+    const received = (await site.states(path)).filter(({ isReceived }) => isReceived);
+    let count = 0;
+    const old = expiredPoints(keep, received, (kept) => kept.snapshot.created.seconds);
+    // The newest complete state may hold the only copy of a file that the source has lost.
+    let complete: KeptState | undefined;
+    for (const kept of old.length === 0 ? [] : received.toReversed())
+      if (complete === undefined && (await site.mirrors.knownMissing(stored(path), kept.snapshot)).count === 0) complete = kept;
+    for (const kept of old) if (kept !== complete && (await site.dropSnapshot(kept.snapshot))) count++;
+    this.#result.expired_points += count;
+    return count;
+  }
+
+  async #state(path: readonly string[], id: Uuid): Promise<KeptState> {
+    return (await this.site.states(path)).findLast(({ state }) => state.id === id) ?? refuse('ENOENT', 'the point has just expired');
+  }
+
+  /** Returns what a restore must know apart from the tree. A confined source learns none of this pool's own definitions. */
+  async #surroundings(path: readonly string[], request: RequestOf<'open'>): Promise<Omit<protocol.Opened, 'transfer'>> {
+    const { site, options } = this;
+    const { snapshot, isReceived } = await this.#state(path, request.state);
+    const read = isReceived ? keptDefinitions : options.confinedTo === undefined ? exportDefinitions : undefined;
+    return {
+      definitions: await read?.(site, snapshot, path, request.accounts).catch(ignoreFailure),
+      barriers: await barriersAbove(stateAt(site, snapshot), stored([...path, ...request.path]), path.length),
+    };
+  }
+
+  async #outgoing(path: readonly string[], id: Uuid, within: readonly string[], base?: protocol.CheckedState): Promise<PoolOutgoing> {
+    const { site } = this;
+    const { snapshot } = await this.#state(path, id);
+    const since = base && (await this.#state(path, base.state)).snapshot;
+    return site.mirrors.outgoing({ pool: site.id, snapshot, path: stored([...path, ...within]), since, missing: base?.missing });
+  }
+
+  async #check(path: readonly string[], { state, since }: RequestOf<'check'>): Promise<protocol.StateChecked> {
+    // The directory may have been replaced between the two states.
+    const outgoing: Outgoing =
+      (await this.#outgoing(path, state, [], since).catch(ignoreFailure)) ?? (await this.#outgoing(path, state, []));
+    const problems: string[] = [];
+    let { missing } = outgoing;
+    let [readBytes, lostBytes] = [0, 0];
+    this.work.gauge.begin('checking');
+    try {
+      await readChanges(outgoing, { position: START, copiesData: true, takesShares: true }, this.work, (changes) => {
+        for (const change of changes)
+          if (change.kind === 'data') readBytes += change.bytes;
+          else if (change.kind === 'lost') lostBytes += change.bytes;
+      });
+    } catch (thrown) {
+      const { code, message, path: file } = asOperatingError(thrown);
+      if (code === 'ECANCELED') throw thrown;
+      missing = undefined;
+      problems.push(file === undefined ? message : `${file}: ${message}`);
+    }
+    if (lostBytes > 0) problems.push(`The copy lacks ${plural(lostBytes, 'byte')} that one of the pools has lost.`);
+    return { readBytes, problems, missing };
+  }
+}

@@ -1,0 +1,104 @@
+/** What the work of this folder needs of the pool that it runs on. */
+import type { Buffer } from 'node:buffer';
+import type { Clock, Random } from '../../base/async/clock.js';
+import { Mutex } from '../../base/async/mutex.js';
+import type { Uuid } from '../../base/data/ids.js';
+import { asOperatingError, isErrno } from '../../base/errors.js';
+import type { Log } from '../../base/log.js';
+import type { KeptState, MirrorStore } from '../../engine/namespace/api/mirrors.js';
+import type { Snapshot } from '../../engine/namespace/api/snapshots.js';
+import { toBytes } from '../../engine/objects/keys.js';
+import type { Pool } from '../../pool/pool.js';
+import type { Meter } from './meter.js';
+
+/** The cluster of which the pool is a partition. */
+export interface SiteCluster {
+  readonly partition: number;
+  /** Returns the id of partition 0, which tells one cluster from another. */
+  id(): Promise<string>;
+  partitions(): number;
+  /** Returns the names of the buckets in the other partitions that answer. */
+  otherBuckets(): Promise<string[]>;
+  /** Returns a number that changes whenever keys change their partition. */
+  mapRevision(): Promise<number>;
+}
+
+export interface SiteOptions {
+  readonly cluster?: SiteCluster | undefined;
+  readonly pool: Pick<Pool, 'index' | 'namespace' | 'secrets' | 'readOnlyReason'> & {
+    readonly diskSet: { readonly membership: { readonly poolId: Uuid } };
+  };
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly log: Log;
+  /** Whether the S3 server blocks public access to all buckets. */
+  readonly blocksPublicAccess?: (() => boolean) | undefined;
+}
+
+/** One piece of work. Its signal aborts, with an OperatingError, when its command ends or the daemon stops. */
+export interface Work {
+  readonly clock: Clock;
+  readonly gauge: Meter;
+  readonly signal: AbortSignal;
+}
+
+/** Paths in this folder are names as text. This gives them the namespace's form. */
+export const stored = (path: readonly string[]): string[] => path.map(toBytes);
+export const shown = (path: readonly string[]): string => `/${path.join('/')}`;
+
+export class Site implements SiteOptions {
+  readonly pool: SiteOptions['pool'];
+  readonly clock: Clock;
+  readonly random: Random;
+  readonly log: Log;
+  readonly blocksPublicAccess: SiteOptions['blocksPublicAccess'];
+  readonly cluster: SiteOptions['cluster'];
+  readonly #imports = new Mutex();
+
+  constructor(options: SiteOptions) {
+    ({ pool: this.pool, clock: this.clock, random: this.random, log: this.log, blocksPublicAccess: this.blocksPublicAccess } = options);
+    this.cluster = options.cluster;
+  }
+
+  get id(): Uuid {
+    return this.pool.diskSet.membership.poolId;
+  }
+
+  get mirrors(): MirrorStore {
+    return this.pool.namespace.mirrors;
+  }
+
+  states(path: readonly string[]): Promise<KeptState[]> {
+    return this.mirrors.states(this.id, stored(path));
+  }
+
+  async exportAccounts(): Promise<Buffer> {
+    return (await import('./transfer/accounts.js')).exportAccounts(this.pool.namespace.objects.accounts);
+  }
+
+  /** Returns notes. A failure is one of them, because it must not hold up the files. */
+  async importAccounts(source: Uuid, accounts: Buffer | undefined, isWanted: boolean): Promise<string[]> {
+    if (accounts === undefined) return isWanted ? ['The copy has no accounts, because the sender did not give --accounts.'] : [];
+    if (!isWanted) return ['The accounts in the copy were left out, because the receiving side did not give --accounts.'];
+    const { importAccounts } = await import('./transfer/accounts.js');
+    const receiver = { accounts: this.pool.namespace.objects.accounts, index: this.pool.index, secrets: this.pool.secrets };
+    return this.#imports
+      .enqueue(() => importAccounts(receiver, source, accounts))
+      .catch((thrown: unknown) => [`The accounts were not imported: ${asOperatingError(thrown).message}.`]);
+  }
+
+  /** Returns false if the snapshot has to stay, because it is held or because the index may be older than the data (I14). */
+  async dropSnapshot({ id, name }: Pick<Snapshot, 'id' | 'name'>): Promise<boolean> {
+    const { snapshots } = this.pool.namespace;
+    if (snapshots.get(name)?.id !== id) return true;
+    if (this.pool.namespace.gate.undecided) return false;
+    try {
+      await snapshots.delete(name);
+      return true;
+    } catch (thrown) {
+      if (isErrno(thrown, 'EPERM') || isErrno(thrown, 'EBUSY')) return false;
+      if (isErrno(thrown, 'ENOENT')) return true;
+      throw thrown;
+    }
+  }
+}

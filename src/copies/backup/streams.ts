@@ -1,0 +1,181 @@
+/** Writes a snapshot as a stream, and applies a stream to a mirror. `send`, `receive` and the serving end of ssh all use these. */
+import { Buffer } from 'node:buffer';
+import * as v from 'valibot';
+import { lengthOf } from '../../base/data/bytes.js';
+import { integer, text, uuid } from '../../base/data/schemas.js';
+import { asOperatingError, ignoreFailure, OperatingError, refuse } from '../../base/errors.js';
+import { checksum } from '../../base/native/checksums.js';
+import type { Transfer, TreeState } from '../../metadata/index/schema/mirror-rows.js';
+import { isPresent, PRESENT_FILES, presentFiles } from '../../engine/namespace/api/present-files.js';
+import type { Incoming, Outgoing, Received } from '../../engine/namespace/api/mirrors.js';
+import type { Snapshot } from '../../engine/namespace/api/snapshots.js';
+import { isSamePosition, type Position, START } from '../../engine/namespace/api/tree-changes.js';
+import type { BytePipe } from './transfer/byte-pipe.js';
+import { readChanges } from './transfer/pump.js';
+import { StreamReader, StreamWriter } from './stream/stream-format.js';
+import { incompleteOf, type ReceiveResult, type SendResult } from './results.js';
+import { recordSent } from './sent-bases.js';
+import { shown, type Site, stored, type Work } from './site.js';
+
+interface Streamed {
+  readonly outgoing: Outgoing;
+  readonly from: Position;
+  readonly accounts: Buffer | undefined;
+  /** The reader of the stream takes `share` changes. */
+  readonly takesShares?: boolean | undefined;
+}
+
+export async function writeStream(
+  { outgoing, from, accounts, takesShares }: Streamed,
+  write: (pieces: readonly Buffer[]) => Promise<void>,
+  work: Work,
+): Promise<void> {
+  const writer = new StreamWriter();
+  work.gauge.begin('sending');
+  await write(writer.header({ transfer: outgoing.transfer, from }, takesShares));
+  await readChanges(outgoing, { position: from, takesShares }, work, (changes) => write(writer.changes(changes)));
+  await write(writer.end(accounts));
+}
+
+/** Adds the changes that follow a stream's header, and publishes them. It closes `incoming`. @param atEnd may still refuse the stream */
+export async function applyStream(
+  reader: StreamReader,
+  incoming: Incoming<Received>,
+  { gauge, signal }: Work,
+  atEnd?: () => Promise<void>,
+): Promise<Received> {
+  try {
+    for await (const changes of reader.changes()) {
+      signal.throwIfAborted();
+      await incoming.add(changes);
+    }
+    await atEnd?.();
+    gauge.begin('publishing');
+    return await incoming.finish((fraction) => gauge.reach(fraction));
+  } finally {
+    await incoming.close();
+  }
+}
+
+/** A token holds the sender's path, the id and name of the target and of the base, and the position. */
+const named = v.tuple([uuid, text]);
+const tokenSchema = v.pipe(text, v.parseJson(), v.tuple([text, named, v.nullable(named), integer(0), integer(0), integer(0)]));
+
+function encodeToken({ path, target, base }: Transfer, { count, offset, hash }: Position): string {
+  const fields = [path, [target.id, target.name], base === undefined ? null : [base.id, base.name], count, offset, hash];
+  return Buffer.from(JSON.stringify(fields)).toString('base64url');
+}
+
+/** Returns what lets the sender continue the interrupted transfer of a directory, or undefined if it has none. */
+export async function resumeToken(site: Site, into: readonly string[]): Promise<string | undefined> {
+  const receipt = (await site.mirrors.at(stored(into)))?.receipt;
+  return receipt?.phase === 'staging' ? encodeToken(receipt.transfer, receipt.position) : undefined;
+}
+
+interface Sending {
+  readonly snapshot: Snapshot;
+  readonly since: Snapshot | undefined;
+  readonly path: readonly string[];
+  readonly from?: Position;
+  /** The id of the state that a token asks for. */
+  readonly state?: TreeState['id'];
+}
+
+/** @throws OperatingError EINVAL, ENOENT */
+export async function resumed(site: Site, token: string): Promise<Sending> {
+  const parsed = v.safeParse(tokenSchema, Buffer.from(token.trim(), 'base64url').toString());
+  if (!parsed.success) refuse('EINVAL', 'the token is not valid', '"ostraka receive POOL --into DIR --token" prints it again.');
+  const [place, target, base, count, offset, hash] = parsed.output;
+  const path = place.split('/').filter((name) => name !== '');
+  const states = await site.states(path);
+  // A single file has no states.
+  const find = ([id, name]: readonly [string, string]): Snapshot =>
+    states.find(({ state }) => state.id === id)?.snapshot ??
+    site.pool.namespace.snapshots.get(name) ??
+    (name === PRESENT_FILES ? presentFiles(site.clock.now()) : lacksSnapshot(name));
+  return { snapshot: find(target), since: base === null ? undefined : find(base), path, from: { count, offset, hash }, state: target[0] };
+}
+
+/** Returns what `send` copies if it is given no snapshot. @throws OperatingError EINVAL if the pool can take one */
+export function withoutSnapshot({ pool, clock }: Site): Snapshot {
+  if (pool.readOnlyReason === undefined && !pool.namespace.full)
+    refuse(
+      'EINVAL',
+      "missing required argument 'SNAPSHOT'",
+      'Take one with "ostraka snapshot create". Only a read-only or full pool needs none.',
+    );
+  return presentFiles(clock.now());
+}
+
+function lacksSnapshot(name: string): never {
+  refuse('ENOENT', `this pool does not have the snapshot "${name}" of the interrupted transfer`, 'Send a whole stream without --resume.');
+}
+
+export async function send(
+  site: Site,
+  sending: Sending & { readonly accounts: boolean; readonly plain?: boolean },
+  output: BytePipe,
+  work: Work,
+): Promise<SendResult> {
+  const { snapshot, since, path, from = START, state } = sending;
+  const outgoing = await site.mirrors.outgoing({ pool: site.id, snapshot, since, path: stored(path) });
+  if (state !== undefined && state !== outgoing.transfer.target.id) lacksSnapshot(snapshot.name);
+  // A pool that has become read-only must still let its files out.
+  if (!isPresent(snapshot))
+    await recordSent(site.pool.index, checksum(Buffer.from(shown(path))).toString('hex'), [since, snapshot]).catch(ignoreFailure);
+  let sentBytes = 0;
+  const write = (pieces: readonly Buffer[]): Promise<void> => {
+    sentBytes += lengthOf(pieces);
+    return output.write(pieces);
+  };
+  const takesShares = sending.plain !== true && (await outgoing.sharesData?.(work.signal));
+  await writeStream({ outgoing, from, takesShares, accounts: sending.accounts ? await site.exportAccounts() : undefined }, write, work);
+  return {
+    snapshot: snapshot.name,
+    since: since?.name ?? null,
+    path: shown(path),
+    sent_bytes: sentBytes,
+    ...incompleteOf(path, [outgoing.missing]),
+  };
+}
+
+export interface Receiving {
+  readonly into: readonly string[];
+  readonly force: boolean;
+  readonly accounts: boolean;
+  /** The size of the stream, if it is a file. */
+  readonly bytes?: number | undefined;
+}
+
+export async function receive(
+  site: Site,
+  { into, force, accounts, bytes }: Receiving,
+  input: BytePipe,
+  work: Work,
+): Promise<ReceiveResult> {
+  const { gauge } = work;
+  gauge.begin('receiving');
+  if (bytes !== undefined) gauge.expect({ count: 0, bytes });
+  const reader = new StreamReader({
+    async next() {
+      const next = await input.next();
+      gauge.advance({ count: 0, bytes: next.value?.length ?? 0 });
+      return next;
+    },
+  });
+  const { transfer, from } = await reader.header();
+  const incoming = await site.mirrors.incoming({ pool: site.id, path: stored(into), transfer, from, adopt: true, force });
+  const { snapshot, notes } = await applyStream(reader, incoming, work, () => reader.checkEnd()).catch(async (thrown: unknown) => {
+    const { code, message, hint } = asOperatingError(thrown);
+    // Nothing of an altered stream is kept, unless it continues a transfer whose earlier part was sound.
+    if (code === 'EBADMSG' && isSamePosition(from, START)) await site.mirrors.abort(stored(into)).catch(ignoreFailure);
+    const token = await resumeToken(site, into).catch(ignoreFailure);
+    if (token === undefined) throw thrown;
+    const ways = `What has arrived is kept out of sight. Discard it with --abort, send the whole stream again, or send the rest with: ostraka send POOL --resume ${token}`;
+    throw new OperatingError(code, message, { hint: hint === undefined ? ways : `${hint} ${ways}` });
+  });
+  const accountNotes = await site.importAccounts(transfer.source, reader.accounts, accounts);
+  const times = { state_at: transfer.target.createdSeconds, is_full: transfer.base === undefined };
+  const lacks = incompleteOf(into, [await site.mirrors.knownMissing(stored(into), snapshot)]);
+  return { into: shown(into), snapshot: snapshot.name, ...times, ...lacks, notes: [...notes, ...accountNotes] };
+}

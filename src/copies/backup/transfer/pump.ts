@@ -1,0 +1,99 @@
+/** Moves the changes of a transfer from its sending end to its receiving end, and limits the rate of a transfer. */
+import type { Clock } from '../../../base/async/clock.js';
+import { ignoreFailure, OperatingError } from '../../../base/errors.js';
+import type { Incoming, Outgoing } from '../../../engine/namespace/api/mirrors.js';
+import { type Change, isContent } from '../../../engine/namespace/api/tree-changes.js';
+
+/** Measuring reads all metadata a second time, so a transfer that ends within this time goes without an estimate. */
+const MEASURE_AFTER_MS = 1000;
+/** After a pause, a transfer may make up for this much of the time that it has not used. */
+const BURST_MS = 200;
+
+export type Step = 'connecting' | 'sending' | 'receiving' | 'publishing' | 'expiring' | 'checking';
+
+/** A number of structure changes, and of bytes of data. */
+export interface Amount {
+  readonly count: number;
+  readonly bytes: number;
+}
+
+/** Is told how a transfer advances. */
+export interface Gauge {
+  begin(step: Step): void;
+  expect(total: Amount): void;
+  advance(done: Amount): void;
+  /** Takes the place of `expect` and `advance`, with a number from 0 to 1. */
+  reach(fraction: number): void;
+}
+
+export interface Watch {
+  readonly clock: Pick<Clock, 'after'>;
+  readonly gauge: Gauge;
+  /** Ends the transfer with its reason, which is an OperatingError. */
+  readonly signal: AbortSignal;
+}
+
+function amountOf(changes: readonly Change[]): Amount {
+  let [count, bytes] = [0, 0];
+  for (const change of changes)
+    if (!isContent(change)) count++;
+    else if (change.kind === 'data') bytes += change.bytes;
+  return { count, bytes };
+}
+
+/** Gives each batch to `take`, and measures the whole transfer meanwhile. */
+export async function readChanges(
+  outgoing: Outgoing,
+  { position: from, copiesData, takesShares }: Pick<Incoming<unknown>, 'position' | 'copiesData' | 'takesShares'>,
+  { clock, gauge, signal }: Watch,
+  take: (changes: readonly Change[]) => Promise<void> | void,
+): Promise<void> {
+  const ended = new AbortController();
+  let measuring: Promise<void> | undefined;
+  const cancel = clock.after(MEASURE_AFTER_MS, () => {
+    measuring = outgoing
+      .measure(ended.signal, from, takesShares)
+      .then(({ count, bytes }) => gauge.expect({ count: count - from.count, bytes }), ignoreFailure);
+  });
+  try {
+    for await (const changes of outgoing.changes(from, copiesData, takesShares)) {
+      signal.throwIfAborted();
+      await take(changes);
+      gauge.advance(amountOf(changes));
+    }
+  } finally {
+    cancel();
+    ended.abort(cancelled('the transfer has ended'));
+    await measuring;
+  }
+}
+
+/** Completes a transfer, or leaves it ready to be resumed. It closes `incoming` in either case. */
+export async function pump<Result>(outgoing: Outgoing, incoming: Incoming<Result>, step: Step, watch: Watch): Promise<Result> {
+  const { gauge, signal } = watch;
+  try {
+    gauge.begin(step);
+    await readChanges(outgoing, incoming, watch, (changes) => incoming.add(changes));
+    signal.throwIfAborted();
+    gauge.begin('publishing');
+    return await incoming.finish((fraction) => gauge.reach(fraction));
+  } finally {
+    await incoming.close();
+  }
+}
+
+export const cancelled = (why: string): OperatingError => new OperatingError('ECANCELED', why);
+
+/** Resolves when it is time to transfer this many bytes. */
+export type Throttle = (bytes: number) => Promise<void>;
+
+/** The throttle rejects when `signal` aborts. Several callers share the rate. */
+export function throttleTo(bytesPerSecond: number, clock: Clock, signal: AbortSignal): Throttle {
+  let freeMs = clock.monotonicMs();
+  return async (bytes) => {
+    freeMs = Math.max(freeMs, clock.monotonicMs() - BURST_MS) + (bytes * 1000) / bytesPerSecond;
+    for (const dueMs = freeMs; !signal.aborted && clock.monotonicMs() < dueMs;)
+      await clock.sleep(Math.min(BURST_MS, dueMs - clock.monotonicMs()));
+    signal.throwIfAborted();
+  };
+}

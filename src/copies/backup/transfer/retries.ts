@@ -1,0 +1,28 @@
+/** Paces the attempts with which a transfer outlasts an outage of its destination. */
+import type { Clock } from '../../../base/async/clock.js';
+import type { OperatingError } from '../../../base/errors.js';
+import { backoffMs, pause } from '../../../base/tasks/backoff.js';
+import { OUTAGE_BACKOFF, OUTAGE_MS_MAX } from '../limits.js';
+
+export interface RetryOptions {
+  readonly clock: Pick<Clock, 'sleep' | 'monotonicMs'>;
+  readonly signal?: AbortSignal | undefined;
+  /** Is told of each failure that is followed by another attempt. */
+  readonly onRetry?: ((error: OperatingError) => void) | undefined;
+}
+
+/** One series of failures. */
+export class Retries {
+  #sinceMs: number | undefined;
+  #failures = 0;
+
+  constructor(private readonly options: RetryOptions) {}
+
+  /** Resolves when the next attempt is due, or the signal has aborted. @throws `error` once the outage has lasted too long */
+  async after(error: OperatingError): Promise<void> {
+    const { clock, signal, onRetry } = this.options;
+    if (clock.monotonicMs() - (this.#sinceMs ??= clock.monotonicMs()) >= OUTAGE_MS_MAX) throw error;
+    onRetry?.(error);
+    await pause(clock, backoffMs(OUTAGE_BACKOFF, ++this.#failures), OUTAGE_BACKOFF.firstMs, signal);
+  }
+}

@@ -1,0 +1,115 @@
+/** Checks a backup's destination, and records what was found. Only this file declares a copy good (I15). */
+import { GiB } from '../../base/limits.js';
+import type { MissingFiles } from '../../engine/namespace/api/missing-files.js';
+import type { ReadRange } from '../../engine/namespace/api/mirrors.js';
+import type { Backup } from './definitions.js';
+import type { PointReport } from './results.js';
+import type { Site } from './site.js';
+import type { CheckRequest, DamagedPoint, Destination, Verdict } from './destination.js';
+
+/** The default period in which the runs read all of a backup back. */
+export const VERIFY_SECONDS = 30 * 86_400;
+/** A run that has much to read back records its progress after this share, or these bytes if that is more. */
+const [STEP_SHARE, STEP_BYTES] = [0.05, 64 * GiB];
+
+/** The copy that a run has just made. */
+export interface NewCopy {
+  readonly state: string;
+  readonly report: NonNullable<Backup['lastGood']>;
+  /** What it is known to lack. */
+  readonly missing: MissingFiles;
+  /** Reads the states that the pool still has, by their ids. */
+  readonly sources: ReadonlyMap<string, ReadRange>;
+}
+
+export class Verification {
+  constructor(
+    private readonly site: Site,
+    private readonly destination: Destination,
+    /** It follows each `update`. */
+    public backup: Backup,
+    private readonly save: (fields: Partial<Omit<Backup, 'target'>>) => Promise<void>,
+  ) {}
+
+  async update(fields: Partial<Omit<Backup, 'target'>>): Promise<void> {
+    this.backup = { ...this.backup, ...fields };
+    await this.save(fields);
+  }
+
+  /** Checks a new copy, and reads back the share of the backup that is due. Returns the number of repaired objects. */
+  async afterRun(copy: NewCopy): Promise<number> {
+    const { verifySeconds = VERIFY_SECONDS, everySeconds = 0, findings } = this.backup;
+    const now = this.site.clock.now().seconds;
+    const since = Math.min(now, this.backup.verifying?.since ?? now);
+    // The share is that of the next run's time, so the period is never exceeded.
+    const due = verifySeconds === 0 ? 0 : Math.min(1, (now + everySeconds - since) / verifySeconds);
+    let [share, repaired] = [this.backup.verifying?.share ?? 0, 0];
+    do {
+      share = Math.min(due, share + Math.max(STEP_SHARE, STEP_BYTES / (findings?.bytes ?? 0)));
+      repaired += (await this.#check({ share, sources: copy.sources }, share === 1, { verifying: { since, share } }, copy)).repaired;
+    } while (share < due);
+    return repaired;
+  }
+
+  onRequest(how: { readonly latest: boolean; readonly quick: boolean }): Promise<Verdict> {
+    return this.#check(how, !how.latest && !how.quick, {});
+  }
+
+  /** Records that points have gone. */
+  async afterExpiry(): Promise<void> {
+    const [findings, { damage }] = [await this.destination.findings?.(), this.backup];
+    if (findings !== undefined) await this.update({ findings, damage: withPoints(damage, findings.damaged.map(String)) });
+  }
+
+  async #check(how: CheckRequest, readsAll: boolean, fields: Partial<Omit<Backup, 'target'>>, copy?: NewCopy): Promise<Verdict> {
+    const { site, destination, backup } = this;
+    const state = copy?.state ?? backup.lastState;
+    const verdict = await destination.check({ ...how, state, known: backup.findings, suspects: backup.suspects });
+    const [points, findings, at] = [await destination.points(), await destination.findings?.(), site.clock.now().seconds];
+    const newest = points.findLast((each) => each.state === state);
+    const problems = [...verdict.problems];
+    if (state !== undefined && newest === undefined) problems.unshift('The destination lacks the last copy that this backup has made.');
+    if (points.length === 0 || verdict.points === 0) problems.unshift('The destination has no point in time.');
+    const lacks: DamagedPoint | undefined =
+      verdict.damaged.find(({ point }) => point === newest?.point) ??
+      (copy?.missing.count && newest ? { point: newest.point, missing: copy.missing, needsWholeCopy: false } : undefined);
+    // A point stays damaged until it has been read again.
+    const unread = backup.damage?.points.filter((point) => verdict.unread?.includes(point)) ?? [];
+    const found = [...verdict.damaged, lacks].flatMap((each) => each?.point ?? []);
+    const damaged = findings?.damaged.map(String) ?? [...new Set([...unread, ...found])];
+    const isBad = state !== undefined && (newest === undefined || lacks !== undefined || unread.includes(newest.point));
+    const good = isBad ? this.#olderGood(points, damaged, findings !== undefined) : newest;
+    const damage = { at, newest: isBad, files: lacks?.missing?.count ?? null, points: [], unrepaired_objects: verdict.unrepaired };
+    await this.update({
+      ...fields,
+      ...(backup.suspects !== undefined && { suspects: undefined }),
+      ...(readsAll && verdict.points > 0 && { verifiedSeconds: at, verifying: { since: at, share: 0 } }),
+      ...(copy !== undefined && { lastState: state, lastRunSeconds: copy.report.at }),
+      ...{ findings, risks: [...verdict.risks], damage: withPoints(damage, damaged), startsOver: lacks?.needsWholeCopy },
+      // A repository first gets the lost bytes back into their packs, which repairs its older points too. Only a run can do that.
+      ...((copy !== undefined || findings === undefined) && {
+        missing: lacks?.missing && { files: lacks.missing.files, count: lacks.missing.count },
+      }),
+      lastGood: good && (good === newest && copy !== undefined ? copy.report : this.#reportOf(good)),
+      goodState: good?.state ?? backup.goodState,
+    });
+    return { ...verdict, problems };
+  }
+
+  /** A repository is checked as a whole. Of another pool's states, only the one that was good when it arrived is known. */
+  #olderGood(points: readonly PointReport[], damaged: readonly string[], knowsAll: boolean): PointReport | undefined {
+    const isKnown = ({ pool, state }: PointReport): boolean =>
+      knowsAll ? pool === this.site.id : state === this.backup.goodState && this.backup.lastGood !== undefined;
+    return points.findLast((each) => isKnown(each) && !damaged.includes(each.point));
+  }
+
+  #reportOf({ at, added_bytes: added }: PointReport): Backup['lastGood'] {
+    const { lastGood } = this.backup;
+    return lastGood?.at === at ? lastGood : { at, finished_at: at, sent_bytes: added ?? 0, is_full: false };
+  }
+}
+
+/** Returns undefined if nothing is wrong any more. */
+function withPoints(damage: Backup['damage'], points: string[]): Backup['damage'] {
+  return damage && (damage.newest || points.length > 0 || damage.unrepaired_objects > 0) ? { ...damage, points } : undefined;
+}

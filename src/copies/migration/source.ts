@@ -1,0 +1,222 @@
+/**
+ * Sends signed GET and HEAD requests to the source of a migration, and nothing else, so a migration cannot change its source. It does not
+ * use the AWS SDK, which separates versions from delete markers in a listing and so loses their order.
+ */
+import type { IncomingMessage } from 'node:http';
+import type { Clock } from '../../base/async/clock.js';
+import { asOperatingError, ignoreFailure, OperatingError, refuse, type ErrnoName } from '../../base/errors.js';
+import { readBody, type HttpClient } from '../../base/net/http.js';
+import { pause } from '../../base/tasks/backoff.js';
+import type { StoreCredentials } from '../../data/disk/s3/credentials.js';
+import { signHeaders } from '../../frontend/s3/auth/presign.js';
+import { XML_BYTES_MAX } from '../../frontend/s3/protocol/limits.js';
+import { readXml, type XmlElement } from '../../frontend/s3/protocol/xml.js';
+import { renewedKeys, type SourceAccess } from './access.js';
+import { checkCopied, createClient } from './agent.js';
+import { HEADER_BYTES_MAX, REASON_CHARACTERS_MAX, REDIRECTS_MAX, RETRY_PAUSES_MS, SILENCE_MS } from './limits.js';
+import { redirected } from './redirects.js';
+
+export interface Request {
+  readonly method?: 'HEAD';
+  readonly path: string;
+  readonly query?: Readonly<Record<string, string | undefined>>;
+  readonly headers?: Readonly<Record<string, string | undefined>>;
+  /** Sends Accept-Encoding, unsigned, because Google changes that header before it checks the signature. */
+  readonly acceptsGzip?: boolean;
+}
+
+/** The source has answered with an error. */
+export class Refusal extends OperatingError {
+  constructor(
+    readonly status: number,
+    /** Such as NoSuchKey. It is empty if the answer has no document. */
+    readonly reason: string,
+    words: string,
+  ) {
+    const code: ErrnoName = status === 403 || status === 401 ? 'EACCES' : status === 404 ? 'ENOENT' : 'EPROTO';
+    const answer = reason === '' ? `HTTP status ${status}` : `${reason}: ${words}`;
+    const hint = code === 'EACCES' ? "Check the keys. Those of the source's administrator can read everything." : undefined;
+    super(code, `the source has answered "${answer.slice(0, REASON_CHARACTERS_MAX)}"`, { hint });
+  }
+
+  /** The source lacks the feature. */
+  get isUnsupported(): boolean {
+    return this.status === 501 || this.status === 405 || this.reason === 'NotImplemented';
+  }
+}
+
+const isTransient = (error: OperatingError): boolean =>
+  error instanceof Refusal ? (error.status >= 500 && error.status !== 501) || [408, 429].includes(error.status) : error.code === 'ENOTCONN';
+
+export function headerOf({ headers }: Pick<IncomingMessage, 'headers'>, name: string): string | undefined {
+  const value = headers[name];
+  return Array.isArray(value) ? value.join(',') : value;
+}
+
+export const etagOf = (response: IncomingMessage): string => (headerOf(response, 'etag') ?? '').replace(/^W\/|"/g, '');
+
+export class Source {
+  /** It is known after `identify`. */
+  isMinio = false;
+  isSeaweedfs = false;
+  pausesMs: readonly number[] = RETRY_PAUSES_MS;
+  #url: URL;
+  /** By origin. Requests to an earlier endpoint may still be in progress. */
+  readonly #clients = new Map<string, HttpClient>();
+  #region: string;
+
+  private constructor(
+    private readonly access: SourceAccess,
+    private readonly keys: () => Promise<StoreCredentials>,
+    readonly clock: Clock,
+    readonly signal: AbortSignal,
+  ) {
+    this.#url = new URL(access.from);
+    this.#region = access.region ?? 'us-east-1';
+    signal.addEventListener('abort', () => this.#clients.forEach((client) => client.close()), { once: true });
+  }
+
+  /** @param signal ends all requests and closes the connections, so the caller must abort it in any case */
+  static async open(access: SourceAccess, clock: Clock, signal: AbortSignal): Promise<Source> {
+    return new Source(access, await renewedKeys(access, clock), clock, signal);
+  }
+
+  /** A proxy may replace the header by which MinIO is known. All its buckets have the same owner, though. */
+  async identify(): Promise<void> {
+    if (this.isMinio) return;
+    const page = await this.xml({ path: '/', query: { 'max-buckets': '1' } }, 'ListAllMyBucketsResult').catch((thrown: unknown) => {
+      if (isTransient(asOperatingError(thrown))) throw thrown;
+    });
+    this.isMinio = page?.all('Owner')[0]?.all('DisplayName')[0]?.text === 'minio';
+  }
+
+  /** Repeats `act` after a failure that may pass. @param hasAdvanced returns true if the failed attempt has achieved something */
+  async retrying<T>(act: () => Promise<T>, hasAdvanced = (): boolean => false): Promise<T> {
+    for (let failures = 0; ; failures++)
+      try {
+        return await act();
+      } catch (thrown) {
+        const error = asOperatingError(thrown);
+        this.signal.throwIfAborted();
+        if (hasAdvanced()) failures = 0;
+        const pauseMs = this.pausesMs[failures];
+        if (pauseMs === undefined || !isTransient(error)) throw error;
+        await pause(this.clock, pauseMs, 100, this.signal);
+      }
+  }
+
+  /** Makes one attempt. The caller must read the body with `pieces`, or destroy it. @throws Refusal; OperatingError ENOTCONN */
+  async send(request: Request, redirects = 0): Promise<IncomingMessage> {
+    const [sentTo, signedFor] = [this.#url, this.#region];
+    const response = await this.#exchange(request);
+    const { statusCode: status = 0 } = response;
+    this.isMinio ||= /^minio/i.test(headerOf(response, 'server') ?? '');
+    this.isSeaweedfs ||= /^seaweedfs/i.test(headerOf(response, 'server') ?? '');
+    if (status >= 200 && status < 300) return response;
+    const document = await readXml(await this.#body(response), 'Error', this.clock).catch(ignoreFailure);
+    const field = (name: string): string | undefined => document?.all(name)[0]?.text;
+    const region = [field('Region'), headerOf(response, 'x-amz-bucket-region')].find((each) => /^[\w-]{1,63}$/.test(each ?? ''));
+    if (([301, 302, 307, 308].includes(status) || (status === 400 && region !== undefined)) && redirects < REDIRECTS_MAX) {
+      const host = field('Endpoint') ?? /^https?:\/\/([^/?#]+)/i.exec(headerOf(response, 'location') ?? '')?.[1];
+      const url = redirected(new URL(this.access.from), { bucket: request.path.split('/')[1] ?? '', region, host }, sentTo);
+      if (url === undefined || (!this.#clients.has(url.origin) && this.#clients.size > REDIRECTS_MAX))
+        throw new Refusal(
+          status,
+          field('Code') ?? 'Redirect',
+          `the bucket is at ${host ?? ''}; if you trust that server, give it as --from`,
+        );
+      if (url.origin !== sentTo.origin || (region ?? signedFor) !== signedFor) {
+        [this.#url, this.#region] = [url, region ?? signedFor];
+        return this.send(request, redirects + 1);
+      }
+    }
+    // Only the answer to a GET gives the reason.
+    const { method, ...asGet } = request;
+    if (method === 'HEAD' && status === 400) (await this.send(asGet)).destroy();
+    throw new Refusal(status, field('Code') ?? '', field('Message') ?? '');
+  }
+
+  async #exchange({ method, path, query = {}, headers = {}, acceptsGzip }: Request): Promise<IncomingMessage> {
+    const { accessKeyId: id, secretAccessKey: secret, sessionToken } = await this.keys();
+    this.signal.throwIfAborted();
+    const defined = (fields: NonNullable<Request['query']>): Map<string, string> =>
+      new Map(Object.entries(fields).filter((entry): entry is [string, string] => entry[1] !== undefined));
+    const signed = signHeaders(
+      method ?? 'GET',
+      { rawPath: path, path, bucket: '', key: '', virtualHost: false, query: defined(query) },
+      defined({ ...headers, host: this.#url.host, 'x-amz-security-token': sessionToken }),
+      { key: { id, secret }, region: this.#region, startSeconds: this.clock.now().seconds },
+    );
+    const sent = { ...Object.fromEntries(signed.headers), ...(acceptsGzip === true && { 'accept-encoding': 'gzip' }) };
+    const options = { method, path: signed.url, headers: sent, maxHeaderSize: HEADER_BYTES_MAX };
+    const client = this.#clients.get(this.#url.origin) ?? createClient(this.#url, this.access.ca);
+    this.#clients.set(this.#url.origin, client);
+    return client.send({ ...options, silenceMs: SILENCE_MS }).catch((thrown: unknown) => {
+      throw this.#unreachable(asOperatingError(thrown));
+    });
+  }
+
+  #unreachable(error: OperatingError): OperatingError {
+    const { code, message: reason } = error;
+    if (code === 'EINVAL') return error;
+    if (code === 'EBADMSG') return new Refusal(101, '', '');
+    if (code === 'EPROTO')
+      return new OperatingError('EPROTO', `the TLS connection to ${this.#url.origin} has failed: ${reason}`, {
+        hint: 'Check that the source uses TLS under this name. For a private certificate authority, give --ca FILE.',
+      });
+    return new OperatingError('ENOTCONN', `the connection to ${this.#url.origin} has failed: ${reason}`, {
+      hint: 'Check the URL, the network, and that the source is running.',
+    });
+  }
+
+  /** Yields a body. @throws OperatingError ENOTCONN if it breaks off */
+  async *pieces(response: IncomingMessage): AsyncGenerator<Buffer, void, undefined> {
+    try {
+      for await (const piece of response as AsyncIterable<Buffer>) {
+        checkCopied(piece);
+        yield piece;
+      }
+    } catch (thrown) {
+      throw this.#unreachable(asOperatingError(thrown));
+    }
+  }
+
+  #body(response: IncomingMessage): Promise<Buffer> {
+    return readBody(this.pieces(response), XML_BYTES_MAX);
+  }
+
+  bytes(request: Request): Promise<Buffer> {
+    return this.retrying(async () => this.#body(await this.send(request)));
+  }
+
+  /** Returns undefined if the source has no such setting. One that does not know the request may send nothing, or list the bucket. */
+  async setting(request: Request): Promise<Buffer | undefined> {
+    const body = await this.bytes(request).catch(ifAbsent);
+    return /^\s*(?:<\?[^>]*>\s*)?(?:$|<ListBucketResult\b)/.test(body?.toString() ?? '') ? undefined : body;
+  }
+
+  async xml(request: Request, root: string): Promise<XmlElement> {
+    return this.parse(await this.bytes(request), root);
+  }
+
+  /** @throws OperatingError EBADMSG unless the answer is a document with this root */
+  parse(body: Buffer, root: string, alias?: string): Promise<XmlElement> {
+    return readXml(body, root, this.clock, alias).catch((thrown: unknown) => {
+      const { message } = asOperatingError(thrown);
+      return refuse(
+        'EBADMSG',
+        `the source has sent no valid ${root}. ${message}`,
+        "Check that the URL is that of the S3 API, and not a console's.",
+      );
+    });
+  }
+
+  async head(request: Request): Promise<IncomingMessage> {
+    return (await this.retrying(() => this.send({ ...request, method: 'HEAD' }))).resume();
+  }
+}
+
+/** A rejection handler for the request of a configuration that may be absent, or unknown to the source. */
+export function ifAbsent(thrown: unknown): undefined {
+  if (!(thrown instanceof Refusal) || !(thrown.isUnsupported || (thrown.status === 404 && thrown.reason !== 'NoSuchBucket'))) throw thrown;
+}

@@ -1,0 +1,114 @@
+/** Publishes events to a NATS server. Without JetStream, an event counts as delivered once the server has read it and has not objected. */
+import { Buffer } from 'node:buffer';
+import { setMaxListeners } from 'node:events';
+import { jetstream } from '@nats-io/jetstream';
+import { connect, credsAuthenticator, type NatsConnection, type NodeConnectionOptions } from '@nats-io/transport-node';
+import type { Clock } from '../../base/async/clock.js';
+import { ignoreFailure, OperatingError } from '../../base/errors.js';
+import { identityOf, trustOf } from '../../base/net/trust.js';
+import { messageOf, sequencerOf } from '../../frontend/s3/events/message.js';
+import type { EventRow } from '../../engine/namespace/api/outbox.js';
+import { type Access, natsSubject, natsUrl } from './access.js';
+import { SILENCE_MS } from './limits.js';
+import { type Sender, Watchdog } from './sender.js';
+
+/** Events that share one round trip to the server. */
+const BATCH = 64;
+
+interface Link {
+  readonly connection: NatsConnection;
+  /** The server reports a forbidden subject apart from any message. */
+  refusal?: Error;
+}
+
+function loginOf({ token }: Access, url: URL): NodeConnectionOptions {
+  if (token?.includes('-----BEGIN') === true) return { authenticator: credsAuthenticator(Buffer.from(token)) };
+  const [user = '', ...rest] = token?.split(':') ?? [url.username, ...(url.password === '' ? [] : [url.password])].map(decodeURIComponent);
+  return rest.length > 0 ? { user, pass: rest.join(':') } : user === '' ? {} : { token: user };
+}
+
+/** Whatever the library throws may stem from the server's answer or the operator's credentials. */
+function natsFailure(thrown: unknown): never {
+  if (thrown instanceof OperatingError) throw thrown;
+  const reason = thrown instanceof Error ? thrown.message || thrown.name : 'unknown';
+  const hasNoStream = /no responders|jetstream is not enabled/i.test(reason);
+  throw new OperatingError('EIO', hasNoStream ? 'no NATS stream takes the subject' : `NATS failed: ${reason.slice(0, 200)}`);
+}
+
+export class NatsSender implements Sender {
+  readonly batch = BATCH;
+  readonly #closing = new AbortController();
+  readonly #subject: string;
+  #link: Promise<Link> | undefined;
+
+  /** @param origin distinguishes the message ids of different pools and targets */
+  constructor(
+    private readonly access: Access,
+    private readonly ca: string | undefined,
+    private readonly clock: Clock,
+    private readonly region: () => string,
+    private readonly origin: string,
+  ) {
+    this.#subject = natsSubject(access);
+    setMaxListeners(0, this.#closing.signal);
+  }
+
+  send(events: readonly EventRow[]): Promise<void> {
+    return this.#publish(events.map((event) => ({ text: messageOf([event], this.region()), id: `${this.origin}-${sequencerOf(event)}` })));
+  }
+
+  async test(text: string | undefined): Promise<string[]> {
+    await this.#publish(text === undefined ? [] : [{ text }]);
+    return [];
+  }
+
+  close(): void {
+    this.#closing.abort();
+    this.#disconnect(this.#link);
+  }
+
+  #disconnect(link: Promise<Link> | undefined): void {
+    if (this.#link === link) this.#link = undefined;
+    link?.then(({ connection }) => connection.close().catch(natsFailure)).catch(ignoreFailure);
+  }
+
+  async #connect(): Promise<Link> {
+    const { access, ca } = this;
+    const url = natsUrl(access);
+    // The delivery retries by itself, and must not follow the server to other addresses.
+    const fixed = { reconnect: false, ignoreClusterUpdates: true, name: 'ostraka', timeout: SILENCE_MS, noAsyncTraces: true };
+    const options = { servers: url.host, ...fixed, ...loginOf(access, url) };
+    const secure = () => connect({ ...options, tls: { ca, ...identityOf(url.hostname), ...{ secureContext: trustOf({ ca }) } } });
+    // The library also begins TLS if the server offers it, but then takes no options.
+    const ifDistrusted = (thrown: unknown) => (String(thrown).includes('certificate') ? secure() : natsFailure(thrown));
+    const link: Link = {
+      connection: await (url.protocol === 'tls:' || ca !== undefined ? secure() : connect(options).catch(ifDistrusted)),
+    };
+    const watch = async (): Promise<void> => {
+      for await (const status of link.connection.status()) if (status.type === 'error') link.refusal = status.error;
+    };
+    watch().catch(natsFailure).catch(ignoreFailure);
+    return link;
+  }
+
+  async #publish(messages: readonly { readonly text: string; readonly id?: string }[]): Promise<void> {
+    if (this.#closing.signal.aborted) throw new OperatingError('ECANCELED', 'the delivery has stopped');
+    const linking = (this.#link ??= this.#connect().catch(natsFailure));
+    const publish = async (): Promise<void> => {
+      const link = await linking;
+      const { connection } = link;
+      if (this.access.jetstream === true) {
+        const stream = jetstream(connection, { timeout: SILENCE_MS });
+        await Promise.all(messages.map(({ text, id }) => stream.publish(this.#subject, text, { msgID: id })));
+      } else for (const { text } of messages) connection.publish(this.#subject, text);
+      await connection.flush();
+      // An objection precedes the answer to the flush, but reaches `watch` some promises later.
+      await this.clock.yield();
+      if (link.refusal !== undefined) throw link.refusal;
+    };
+    await new Watchdog(this.clock, SILENCE_MS, this.#closing.signal).guard(publish().catch(natsFailure)).catch((error: unknown) => {
+      this.#disconnect(linking);
+      throw error;
+    });
+  }
+}

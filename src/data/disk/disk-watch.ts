@@ -1,0 +1,342 @@
+/**
+ * Monitors one member of a pool: it holds the open disk, or the reason why the disk is offline and the time of the next retry.
+ * watched-disk-set.ts owns one watch per member.
+ *
+ *   offline ──check: opened, identified, locked──▶ online ──check: probe failed; takeOffline: I/O error, stall──▶ offline
+ *
+ * A disk whose file system becomes read-only also goes offline, unless the set needs it for reads. It then stays open as a read-only member
+ * until it accepts writes again.
+ *
+ * An absent disk, whose directory is missing or holds something else, is retried at every check. A disk that failed is retried with
+ * exponential backoff. A disk is reopened only after all calls on the old handle have ended, so an old failure is never blamed on the new
+ * handle.
+ */
+import { limitWait, type Clock } from '../../base/async/clock.js';
+import { asOperatingError, ignoreFailure, OperatingError, type ErrnoName } from '../../base/errors.js';
+import { TRIAL_MS } from '../../base/limits.js';
+import { backoffMs } from '../../base/tasks/backoff.js';
+import type { DiskHealth, Disk } from './device/disk.js';
+import type { DiskState, SetMember, DiskSet } from './disk-set.js';
+import type { Member } from './identity/membership.js';
+import { ReserveFile } from './device/reserve-file.js';
+import { tryWriting } from './device/trial.js';
+import {
+  DISK_PROBE_INTERVAL_MS,
+  DISK_RETRY_MS_MAX,
+  DISK_STALL_MS,
+  DISK_STEADY_MS,
+  DISK_SUSPECT_MS,
+  DISK_SUSPICION_MS,
+  LATE_RETRY_MS_MAX,
+  LATE_STEADY_MS,
+  STORE_RETRY_MS,
+  STORE_PROBE_INTERVAL_MS,
+} from './limits.js';
+import { isStoreAddress } from './identity/disk-opener.js';
+
+/** A probe may wait behind queued calls, each of which may take DISK_STALL_MS before the disk itself gives up. */
+const PROBE_LIMIT_MS = 2 * DISK_STALL_MS;
+const absentCodes: ReadonlySet<ErrnoName> = new Set(['ENOENT', 'ENOTDIR', 'ESTALE']);
+
+/** These errors mean that the machine lacks a resource. They are not the disk's fault. */
+export const shortageCodes: ReadonlySet<ErrnoName> = new Set(['EAGAIN', 'ENOMEM', 'EMFILE', 'ENFILE', 'EINTR']);
+
+/** The parts of the disk set that a watch uses. */
+export interface WatchHost extends Pick<DiskSet, 'reportFailure'> {
+  readonly clock: Clock;
+  /** Whether the pool needs its read-only disks now. */
+  readonly wantsReadOnly: boolean;
+  /**
+   * Opens, identifies and locks the member's disk at `directory`, and updates its superblock.
+   * @param forReading also accepts a disk whose file system is read-only
+   */
+  open(member: Member, directory: string, forReading: boolean): Promise<Disk>;
+  /** Brings the superblock of an open disk up to date. */
+  update(disk: Disk): Promise<void>;
+  /** Reports that the disk's state has changed. */
+  changed(watch: DiskWatch): void;
+  /** Reports that the reserve was released because the disk is full, or was allocated. */
+  reserved(watch: DiskWatch, held: boolean): void;
+}
+
+function sum(health: DiskHealth): number {
+  return health.readErrors + health.writeErrors + health.syncErrors + health.checksumErrors + health.stalls;
+}
+
+export class DiskWatch implements SetMember {
+  member: Member;
+  /** The directory in which the disk is expected. */
+  directory: string;
+  /** Whether the disk's reads are repeatedly late. */
+  slow = false;
+  #disk: Disk | undefined;
+  #reserve: ReserveFile | undefined;
+  #reason: OperatingError | undefined;
+  #readOnly = false;
+  #earlierErrors = 0;
+  #checking: Promise<void> | undefined;
+  /** A check that starts after the running one, for callers that need a current result. */
+  #checkingAgain: Promise<void> | undefined;
+  #closing: Promise<void> = Promise.resolve();
+  #closed = false;
+  #failuresInRow = 0;
+  #retryAtMs = 0;
+  #onlineSinceMs = 0;
+  /** When the probe under way began. */
+  #probingSinceMs: number | undefined;
+  #probedMs = -Infinity;
+  #suspectUntilMs = -Infinity;
+  #failures = 0;
+  #returned: boolean;
+  readonly #host: WatchHost;
+
+  /** @param returned the member joins a set that is already in use */
+  constructor(host: WatchHost, member: Member, directory: string, returned = false) {
+    this.#host = host;
+    this.#returned = returned;
+    this.member = member;
+    this.directory = directory;
+  }
+
+  get disk(): Disk | undefined {
+    return this.#disk;
+  }
+
+  get readOnly(): boolean {
+    return this.#readOnly;
+  }
+
+  get reservedBytes(): number {
+    return this.#reserve?.heldBytes ?? 0;
+  }
+
+  /** Allocates or releases the reserve, depending on the disk's free space. Never rejects. */
+  async checkReserve(): Promise<void> {
+    await this.#reserve?.check();
+  }
+
+  get state(): DiskState {
+    if (!this.#disk) return 'offline';
+    const nowMs = this.#host.clock.monotonicMs();
+    const late = this.#probingSinceMs !== undefined && nowMs - this.#probingSinceMs > DISK_SUSPECT_MS;
+    return this.slow || (late && this.#disk.isAlive?.() !== true) || nowMs < this.#suspectUntilMs ? 'suspect' : 'online';
+  }
+
+  get returned(): boolean {
+    return this.#returned;
+  }
+
+  get reason(): OperatingError | undefined {
+    return this.#reason;
+  }
+
+  get errors(): number {
+    return this.#earlierErrors + (this.#disk ? sum(this.#disk.health) : 0);
+  }
+
+  /** Whether the disk is offline because its directory is missing or holds something else. */
+  get absent(): boolean {
+    return !this.#disk && this.#reason !== undefined && absentCodes.has(this.#reason.code);
+  }
+
+  /** Opens the disk for the first time. Rejects only with EBUSY, if another process owns it. Any other error becomes `reason`. */
+  async start(): Promise<void> {
+    // Open it through `check`, so that the next check does not open it a second time concurrently.
+    await this.check(true);
+    if (this.#reason?.code === 'EBUSY') throw this.#reason;
+  }
+
+  /**
+   * Probes an online disk, or tries to reopen an offline one if a retry is due. Never rejects.
+   * @param now ignores the retry delay, and does not reuse the result of a check that is already running
+   */
+  check(now = false): Promise<void> {
+    if (this.#closed) return Promise.resolve();
+    if (now && this.#checking)
+      return (this.#checkingAgain ??= this.#checking.then(() => {
+        this.#checkingAgain = undefined;
+        return this.check(true);
+      }));
+    if (this.#disk) this.#noteFailures(this.#disk);
+    if (!this.#disk && !now && this.#host.clock.monotonicMs() < this.#retryAtMs) return Promise.resolve();
+    if (this.#disk?.remote && !now && this.#host.clock.monotonicMs() - this.#probedMs < STORE_PROBE_INTERVAL_MS) return Promise.resolve();
+    this.#checking ??= (this.#disk ? this.#probe(this.#disk) : this.#bringOnline()).finally(() => {
+      this.#checking = undefined;
+    });
+    return this.#checking;
+  }
+
+  /** Takes the disk offline. Calls on its open files fail from now on. */
+  takeOffline(error: OperatingError): void {
+    const disk = this.#disk;
+    if (!disk) return;
+    this.#readOnly = false;
+    const nowMs = this.#host.clock.monotonicMs();
+    const steadyMs = error.code === 'ETIMEDOUT' ? LATE_STEADY_MS : DISK_STEADY_MS;
+    if (nowMs - this.#onlineSinceMs >= steadyMs) this.#failuresInRow = 0;
+    this.#earlierErrors = this.errors;
+    this.#disk = undefined;
+    this.#reserve?.end();
+    this.#reserve = undefined;
+    this.slow = false;
+    this.#failed(error);
+    this.#closing = this.#limit(disk.close(), 'closing it').catch(ignoreFailure);
+    this.#host.changed(this);
+  }
+
+  /** Makes the disk a read-only member. Listeners see it go offline and return, but reads are not interrupted. */
+  keepForReading(error: OperatingError): void {
+    const disk = this.#disk;
+    if (!disk || this.#readOnly) return;
+    this.#reserve?.end();
+    this.#reserve = undefined;
+    this.#disk = undefined;
+    this.#reason = error;
+    this.#host.changed(this);
+    this.#disk = disk;
+    this.#reason = undefined;
+    this.#readOnly = true;
+    this.#returned = true;
+    this.#host.changed(this);
+  }
+
+  /** Counts an error that the disk's own calls do not see. */
+  count(kind: 'read' | 'write' | 'sync' | 'checksum'): void {
+    if (this.#disk) this.#disk.health[`${kind}Errors`]++;
+    else this.#earlierErrors++;
+  }
+
+  async close(): Promise<void> {
+    this.#closed = true;
+    const disk = this.#disk;
+    this.#earlierErrors = this.errors;
+    this.#disk = undefined;
+    this.#reserve?.end();
+    if (disk) this.#closing = this.#limit(disk.close(), 'closing it').catch(ignoreFailure);
+    const checking = this.#checking ?? Promise.resolve();
+    // An attempt to bring back a disk that stalled probably hangs as well. If it ever succeeds, it closes the disk itself.
+    await (this.#reason?.code === 'ETIMEDOUT' ? this.#limit(checking, 'a retry', 2 * TRIAL_MS).catch(ignoreFailure) : checking);
+    await this.#closing;
+  }
+
+  /** Makes the disk suspect after failed calls. Write errors do not count, because a full disk causes them too. */
+  #noteFailures({ health }: Disk): void {
+    const failures = health.readErrors + health.syncErrors + health.stalls;
+    if (failures > this.#failures) this.#suspect();
+    this.#failures = failures;
+  }
+
+  #suspect(): void {
+    this.#suspectUntilMs = this.#host.clock.monotonicMs() + DISK_SUSPICION_MS;
+  }
+
+  #failed(error: OperatingError, opening = false): void {
+    this.#reason = error;
+    const nowMs = this.#host.clock.monotonicMs();
+    if (absentCodes.has(error.code)) this.#retryAtMs = nowMs;
+    else if (opening && isStoreAddress(this.directory)) this.#retryAtMs = nowMs + STORE_RETRY_MS;
+    else {
+      const maxMs = error.code === 'ETIMEDOUT' ? LATE_RETRY_MS_MAX : DISK_RETRY_MS_MAX;
+      this.#retryAtMs = nowMs + backoffMs({ firstMs: DISK_PROBE_INTERVAL_MS, maxMs }, ++this.#failuresInRow);
+    }
+  }
+
+  async #bringOnline(): Promise<void> {
+    await this.#closing;
+    let disk: Disk;
+    let readOnly = false;
+    const failedBy = this.#reason?.code;
+    try {
+      disk = await this.#host.open(this.member, this.directory, failedBy === 'EROFS' && this.#host.wantsReadOnly);
+      if (failedBy === 'ETIMEDOUT' || failedBy === 'EROFS') readOnly = !(await this.#try(disk, failedBy));
+    } catch (thrown) {
+      this.#failed(asOperatingError(thrown, { disk: this.directory }), true);
+      return;
+    }
+    if (this.#closed) {
+      this.#closing = this.#limit(disk.close(), 'closing it').catch(ignoreFailure);
+      return;
+    }
+    // A disk that failed returns as suspect. A disk that was merely absent does not.
+    if (this.#reason !== undefined && !this.absent) this.#suspect();
+    this.#returned ||= this.#reason !== undefined;
+    this.#failures = 0;
+    this.#disk = disk;
+    this.#readOnly = readOnly;
+    if (!readOnly) this.#keepReserve(disk);
+    this.#reason = undefined;
+    this.#onlineSinceMs = this.#host.clock.monotonicMs();
+    this.#host.changed(this);
+  }
+
+  #keepReserve(disk: Disk): void {
+    // Witnesses lie on disks that are not ours to fill. A store has no log that would need the room.
+    if (this.member.role !== 'data' || disk.remote) return;
+    this.#reserve = new ReserveFile(disk, (held) => {
+      this.#host.reserved(this, held);
+    });
+  }
+
+  /**
+   * Makes a trial write to a disk that timed out or was read-only. After a timeout a local one must be quick. Resolves with false if the disk is
+   * still read-only but is needed for reads.
+   */
+  async #try(disk: Disk, failedBy: ErrnoName): Promise<boolean> {
+    try {
+      await this.#limitLocal(disk, tryWriting(disk), 'a trial write', failedBy === 'ETIMEDOUT' ? TRIAL_MS : PROBE_LIMIT_MS);
+      return true;
+    } catch (error) {
+      if (asOperatingError(error).code === 'EROFS' && this.#host.wantsReadOnly) return false;
+      this.#closing = this.#limit(disk.close(), 'closing it').catch(ignoreFailure);
+      throw error;
+    }
+  }
+
+  async #probe(disk: Disk): Promise<void> {
+    this.#probingSinceMs = this.#probedMs = this.#host.clock.monotonicMs();
+    try {
+      await this.#limitLocal(disk, disk.probe(), 'a probe');
+      if (this.#readOnly) await this.#tryAgain(disk);
+      else if (disk.writeRefusal) {
+        const refusal = await disk.writeRefusal();
+        if (refusal && this.#disk === disk) this.#host.reportFailure(this.member.number, refusal);
+      }
+    } catch (thrown) {
+      const error = asOperatingError(thrown, { disk: this.directory });
+      // The disk may have gone offline during the probe, and even have been reopened.
+      if (this.#disk === disk && !shortageCodes.has(error.code)) this.takeOffline(error);
+    } finally {
+      this.#probingSinceMs = undefined;
+    }
+  }
+
+  /** Makes a read-only member writable again if it accepts a trial write. */
+  async #tryAgain(disk: Disk): Promise<void> {
+    try {
+      await this.#limit(tryWriting(disk), 'a trial write');
+      await this.#host.update(disk);
+    } catch (thrown) {
+      if (asOperatingError(thrown).code === 'EROFS') return;
+      throw thrown;
+    }
+    if (this.#disk !== disk) return;
+    this.#readOnly = false;
+    this.#keepReserve(disk);
+    this.#host.changed(this);
+  }
+
+  #limitLocal(disk: Disk, work: Promise<void>, what: string, limitMs?: number): Promise<void> {
+    return disk.remote ? work : this.#limit(work, what, limitMs);
+  }
+
+  /** Gives up waiting after `limitMs`. */
+  #limit(work: Promise<void>, what: string, limitMs = PROBE_LIMIT_MS): Promise<void> {
+    return new Promise((resolve, reject) => {
+      const cancel = limitWait(this.#host.clock, limitMs, () => {
+        const message = `disk ${this.directory} stalled: ${what} has not finished after ${limitMs / 1000} s`;
+        reject(new OperatingError('ETIMEDOUT', message, { disk: this.directory }));
+      });
+      work.then(resolve, reject).finally(cancel);
+    });
+  }
+}

@@ -1,0 +1,245 @@
+/**
+ * Stripe I/O for a pool that may have stores. A call whose records are all on local disks goes to the native implementation. Any other
+ * call codes in memory with the same native codec, in slices that keep the event loop free, and sends one request for each record.
+ */
+import { Buffer } from 'node:buffer';
+import { must } from '../../../base/assert.js';
+import { systemClock, type Clock } from '../../../base/async/clock.js';
+import type { OperatingError } from '../../../base/errors.js';
+import { KiB, RECORD_PREFIX_BYTES } from '../../../base/limits.js';
+import { nativeIo } from '../../../base/native/native-io.js';
+import type { DiskFile } from '../device/disk.js';
+import { checkCode } from '../device/native-stripe.js';
+import { SCAN_FIELDS, VARIED_BYTE_VALUES_MIN } from '../device/stripe.js';
+import type { Comparison, DigestRequest, Hedging, Remade, ScannedRange, ShardFailure, ShardRecord } from '../device/stripe.js';
+import type { StoreWatch, StripeGeometry, StripeIo } from '../device/stripe.js';
+import { CODING_SLICE_BYTES } from '../limits.js';
+import { HEADER_BYTES, headerDigest, headerOf, recordError, RecordReader, shardDigest, writeRecord, type Pause } from './record-io.js';
+import { SegmentFile } from './segment-file.js';
+import { StripeFetch } from './stripe-fetch.js';
+
+/** The bytes of each shard that are coded in one native call. They stay in the processor's cache. */
+const COLUMN_BYTES = 64 * KiB;
+const zeroBlock = Buffer.alloc(HEADER_BYTES);
+
+/** The shards of a stripe by number. */
+type Shards = (Uint8Array | undefined)[];
+
+const onStore = ({ file }: ShardRecord): boolean => file instanceof SegmentFile;
+const noShards = ({ k, m }: StripeGeometry): Shards => new Array<undefined>(k + m).fill(undefined);
+const same = (a: Uint8Array, b: Uint8Array): boolean => Buffer.compare(a, b) === 0;
+
+function failuresOf(readers: readonly RecordReader[]): ShardFailure[] {
+  return readers.flatMap(({ record, failure }) => (failure === undefined ? [] : { shard: record.shard, error: failure }));
+}
+
+function isVaried(shard: Uint8Array): boolean {
+  const seen = new Uint8Array(256);
+  let values = 0;
+  for (let at = 0; at < shard.length && values < VARIED_BYTE_VALUES_MIN; at++) {
+    const byte = shard[at] ?? 0;
+    values += 1 - (seen[byte] ?? 0);
+    seen[byte] = 1;
+  }
+  return values >= VARIED_BYTE_VALUES_MIN;
+}
+
+export class MixedStripeIo implements StripeIo {
+  readonly #native: StripeIo;
+  readonly #clock: Clock;
+
+  constructor(native: StripeIo, clock: Clock = systemClock) {
+    this.#native = native;
+    this.#clock = clock;
+  }
+
+  async store(
+    geometry: StripeGeometry,
+    data: Uint8Array,
+    records: readonly ShardRecord[],
+    watch?: StoreWatch,
+    streamed?: boolean,
+    digests?: DigestRequest,
+  ): Promise<ShardFailure[]> {
+    if (!records.some(onStore)) return this.#native.store(geometry, data, records, watch, streamed, digests);
+    const { k, shardBytes } = geometry;
+    const sources = noShards(geometry);
+    for (let shard = 0; shard < k; shard++) {
+      const bytes = data.subarray(shard * shardBytes, (shard + 1) * shardBytes);
+      sources[shard] = bytes.length === shardBytes ? bytes : Buffer.concat([bytes], shardBytes);
+    }
+    const pause = this.#pauses();
+    const wanted = digests === undefined ? records.map(({ shard }) => shard) : [...sources.keys()];
+    // The records are copies, because a write that was given up may be sent again after the caller has reused `data`.
+    const contents = await this.#compute(geometry, sources, wanted, pause);
+    const computed: number[] = [];
+    for (const [shard, seed] of digests?.seeds.entries() ?? []) {
+      computed.push(shardDigest(seed, must(contents.get(shard), 'all shards').subarray(HEADER_BYTES)));
+      await pause(shardBytes);
+    }
+    digests?.computed(computed);
+    return this.#write(records, contents, watch);
+  }
+
+  fetch(
+    geometry: StripeGeometry,
+    records: readonly ShardRecord[],
+    offset: number,
+    out: Uint8Array,
+    hedging?: Hedging,
+  ): Promise<ShardFailure[]> {
+    if (!records.some(onStore)) return this.#native.fetch(geometry, records, offset, out, hedging);
+    return this.#fetch(geometry, records, offset, out, hedging);
+  }
+
+  async #fetch(
+    geometry: StripeGeometry,
+    records: readonly ShardRecord[],
+    offset: number,
+    out: Uint8Array,
+    hedging?: Hedging,
+  ): Promise<ShardFailure[]> {
+    checkCode(geometry.k, geometry.m);
+    return new StripeFetch(geometry, records, offset, out).run(this.#pauses(), hedging);
+  }
+
+  async remake(geometry: StripeGeometry, sources: readonly ShardRecord[], targets: readonly ShardRecord[]): Promise<Remade> {
+    if (![...sources, ...targets].some(onStore)) return this.#native.remake(geometry, sources, targets);
+    const readers = sources.map((record) => new RecordReader(record, geometry.shardBytes));
+    const untried = [...readers];
+    const good = noShards(geometry);
+    const readOne = async (): Promise<boolean> => {
+      for (let reader = untried.shift(); reader !== undefined; reader = untried.shift()) {
+        const bytes = await reader.whole();
+        if (bytes === undefined) continue;
+        good[reader.record.shard] = bytes;
+        return true;
+      }
+      return false;
+    };
+    const enough = (await Promise.all(Array.from({ length: geometry.k }, readOne))).every(Boolean);
+    if (!enough) return { sources: failuresOf(readers), targets: [], enough };
+    const wanted = targets.map(({ shard }) => shard);
+    const contents = await this.#compute(geometry, good, wanted, this.#pauses());
+    return { sources: failuresOf(readers), targets: await this.#write(targets, contents), enough };
+  }
+
+  async scan(file: DiskFile, offset: number, bytes: number, identity: Uint8Array): Promise<ScannedRange> {
+    if (!(file instanceof SegmentFile)) return this.#native.scan(file, offset, bytes, identity);
+    const content = await file.read(offset, await file.wholeBytes(offset, bytes));
+    const prefixes: Buffer[] = [];
+    const digests: number[] = [];
+    let at = 0;
+    while (at + HEADER_BYTES <= content.length) {
+      const header = content.subarray(at, at + HEADER_BYTES);
+      if (!header.equals(zeroBlock)) {
+        const shardBytes = header.readUInt32LE(SCAN_FIELDS.shardBytes);
+        const shard = content.subarray(at + HEADER_BYTES, at + HEADER_BYTES + shardBytes);
+        const prefix = header.subarray(0, RECORD_PREFIX_BYTES);
+        const here =
+          header.toString('latin1', 0, SCAN_FIELDS.magic.length) === SCAN_FIELDS.magic &&
+          same(header.subarray(SCAN_FIELDS.identity, SCAN_FIELDS.identity + SCAN_FIELDS.identityBytes), identity) &&
+          header.readBigUInt64LE(SCAN_FIELDS.offset) === BigInt(offset + at);
+        if (!here || shardBytes === 0 || shard.length !== shardBytes) break;
+        if (!headerOf(prefix, header.readUInt32LE(SCAN_FIELDS.seed), shard).equals(header)) break;
+        prefixes.push(prefix);
+        digests.push(headerDigest(header, shardBytes));
+        at += shardBytes;
+      }
+      at += HEADER_BYTES;
+    }
+    return { bytes: at, prefixes: Buffer.concat(prefixes), digests };
+  }
+
+  /** Local records are verified natively, which reads them from the media. */
+  async verify(geometry: StripeGeometry, records: readonly ShardRecord[]): Promise<ShardFailure[]> {
+    if (!records.some(onStore)) return this.#native.verify(geometry, records);
+    const readers = records.filter(onStore).map((record) => new RecordReader(record, geometry.shardBytes));
+    const local = records.filter((record) => !onStore(record));
+    const [failures] = await Promise.all([this.#native.verify(geometry, local), ...readers.map((reader) => reader.whole())]);
+    return [...failures, ...failuresOf(readers)];
+  }
+
+  async compare(geometry: StripeGeometry, records: readonly ShardRecord[], seeds: readonly number[]): Promise<Comparison | undefined> {
+    if (!records.some(onStore)) return this.#native.compare(geometry, records, seeds);
+    const { k, shardBytes } = geometry;
+    const read = await Promise.all(
+      records.map(async (record) => ({ ...record, bytes: await new RecordReader(record, shardBytes).whole() })),
+    );
+    const good = read.flatMap(({ shard, bytes }) => (bytes === undefined ? [] : { shard, bytes }));
+    if (good.length < k) return undefined;
+    const sources = noShards(geometry);
+    for (const { shard, bytes } of good.slice(0, k)) sources[shard] = bytes;
+    const contents = await this.#compute(geometry, sources, [...sources.keys()], this.#pauses());
+    const computed = (shard: number): Buffer => must(contents.get(shard), 'all shards').subarray(HEADER_BYTES);
+    const isZero = (bytes: Buffer): boolean => bytes[0] === 0 && same(bytes.subarray(1), bytes.subarray(0, -1));
+    const shards = good.map(({ shard, bytes }) => ({
+      shard,
+      differs: !same(bytes, computed(shard)),
+      degenerate: shard > k && (isZero(bytes) || good.some((other) => other.shard > k && other.shard < shard && same(other.bytes, bytes))),
+    }));
+    const data = Array.from({ length: k }, (_, shard) => computed(shard));
+    const patterned = data.every((bytes) => data.some((other) => other !== bytes && same(other, bytes)) || !isVaried(bytes));
+    return { shards, patterned, digests: seeds.map((seed, shard) => shardDigest(seed, computed(shard))) };
+  }
+
+  /** Returns a new buffer for each wanted shard: room for a header, and then the shard, which is copied or computed from `sources`. */
+  async #compute(
+    { k, m, shardBytes }: StripeGeometry,
+    sources: Shards,
+    wanted: readonly number[],
+    pause: Pause,
+  ): Promise<Map<number, Buffer>> {
+    checkCode(k, m);
+    const contents = new Map(wanted.map((shard) => [shard, Buffer.allocUnsafeSlow(HEADER_BYTES + shardBytes)]));
+    for (let at = 0; at < shardBytes; at += COLUMN_BYTES) {
+      const from = sources.map((source) => source?.subarray(at, at + COLUMN_BYTES));
+      const targets = from.map((source, shard) => {
+        const target = contents.get(shard)?.subarray(HEADER_BYTES + at, HEADER_BYTES + at + COLUMN_BYTES);
+        if (source === undefined) return target;
+        target?.set(source);
+        return undefined;
+      });
+      if (targets.some((target) => target !== undefined)) nativeIo().rebuild(k, m, from, targets);
+      await pause(COLUMN_BYTES * k);
+    }
+    return contents;
+  }
+
+  async #write(records: readonly ShardRecord[], contents: ReadonlyMap<number, Buffer>, watch?: StoreWatch): Promise<ShardFailure[]> {
+    const late = new Map<number, () => void>();
+    const writes = records.map(async (record) => {
+      const { shard } = record;
+      // A shard can have two targets, which differ in their headers.
+      const shared = records.some((other) => other !== record && other.shard === shard);
+      const content = must(contents.get(shard), 'it was computed');
+      const error = await new Promise<OperatingError | undefined>((resolve, reject) => {
+        late.set(shard, () => resolve(recordError(record, 'ETIME', 'was not written in time')));
+        writeRecord(record, shared ? Buffer.from(content) : content).then(resolve, reject);
+      });
+      late.delete(shard);
+      return error === undefined ? [] : [{ shard, error }];
+    });
+    const ended = watch?.({
+      late: () => [...late.keys()],
+      giveUp: (shards) => {
+        for (const shard of shards) late.get(shard)?.();
+      },
+    });
+    try {
+      return (await Promise.all(writes)).flat();
+    } finally {
+      ended?.();
+    }
+  }
+
+  #pauses(): Pause {
+    let sinceBytes = 0;
+    return (bytes) => {
+      sinceBytes += bytes;
+      if (sinceBytes < CODING_SLICE_BYTES) return undefined;
+      sinceBytes = 0;
+      return this.#clock.yield();
+    };
+  }
+}

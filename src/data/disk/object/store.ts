@@ -1,0 +1,141 @@
+/** One open connection to a store. It counts traffic and errors, walks paged listings, and fails all calls once it has ended. */
+import type { Clock } from '../../../base/async/clock.js';
+import type { StoreSpace } from '../../../base/data/store-space.js';
+import { noTraffic, type Transfers } from '../../../base/data/traffic.js';
+import { asOperatingError, ignoreFailure, OperatingError, type ErrnoName } from '../../../base/errors.js';
+import type { DiskHealth } from '../device/disk.js';
+import type { ListedPage, ListOptions, ObjectClient } from './object-client.js';
+
+export class Store {
+  readonly health: DiskHealth = { readErrors: 0, writeErrors: 0, syncErrors: 0, checksumErrors: 0, stalls: 0 };
+  readonly traffic = noTraffic();
+  readonly address: string;
+  readonly #client: ObjectClient;
+  /** Rejects a call in flight. The callers of the disk bound their number. */
+  readonly #running = new Set<(error: OperatingError) => void>();
+  #ended: OperatingError | undefined;
+  #space: StoreSpace | undefined;
+
+  constructor(
+    client: ObjectClient,
+    readonly clock: Clock,
+  ) {
+    this.#client = client;
+    this.address = client.address;
+  }
+
+  error(code: ErrnoName, path: string, why: string, hint?: string): OperatingError {
+    return new OperatingError(code, `${path === '' ? 'the' : `${path} on`} store ${this.address} ${why}`, {
+      disk: this.address,
+      path,
+      hint,
+    });
+  }
+
+  isAlive(): boolean {
+    return this.#client.isAlive?.() ?? false;
+  }
+
+  async harmfulSetting(): Promise<OperatingError | undefined> {
+    return this.#client.harmfulSetting?.();
+  }
+
+  /** Returns the space that the store has last reported, if any. The probes decide whether a store that does not answer is offline. */
+  async space(): Promise<StoreSpace | undefined> {
+    this.#space = (await this.#client.space?.().catch(ignoreFailure)) ?? this.#space;
+    return this.#space;
+  }
+
+  checkUsable(): void {
+    if (this.#ended !== undefined) throw this.#ended;
+  }
+
+  /** Fails all running and later calls with `reason`, and closes the client. */
+  end(reason: OperatingError): void {
+    if (this.#ended !== undefined) return;
+    this.#ended = reason;
+    for (const reject of this.#running) reject(reason);
+    this.#client.close();
+  }
+
+  /** `content` must never change, because the client may send it again after this call has failed. */
+  async create(key: string, content: Uint8Array): Promise<void> {
+    await this.#call('writeErrors', () => this.#client.create(key, [content]), this.traffic.write);
+    this.traffic.write.bytes += content.length;
+  }
+
+  /** Counts a write that another node makes. Its failure is not held against the store. */
+  async countWrite(bytes: number, written: Promise<unknown>): Promise<void> {
+    const [{ write }, startedMs] = [this.traffic, this.clock.monotonicMs()];
+    await written;
+    write.operations++;
+    write.bytes += bytes;
+    write.ms += this.clock.monotonicMs() - startedMs;
+  }
+
+  /** Resolves with undefined if the object does not exist. */
+  async read(key: string, range?: { readonly offset: number; readonly bytes: number }): Promise<Buffer | undefined> {
+    const read = (): Promise<Buffer | undefined> =>
+      this.#client.read(key, range).catch((thrown: unknown) => {
+        if (asOperatingError(thrown).code !== 'ENOENT') throw thrown;
+        return undefined;
+      });
+    const content = await this.#call('readErrors', read, this.traffic.read);
+    this.traffic.read.bytes += content?.length ?? 0;
+    return content;
+  }
+
+  async delete(keys: readonly string[]): Promise<void> {
+    if (keys.length > 0) await this.#call('writeErrors', () => this.#client.delete(keys));
+  }
+
+  /** Deletes every object below a prefix, a page at a time. */
+  async deleteAll(prefix: string): Promise<void> {
+    for await (const { objects } of this.pages({ prefix })) await this.delete(objects.map(({ key }) => key));
+  }
+
+  async *pages(options: ListOptions): AsyncGenerator<ListedPage, void, undefined> {
+    let token: string | undefined;
+    do {
+      const page = await this.#call('readErrors', () => this.#client.list({ ...options, token }));
+      yield page;
+      token = page.next;
+    } while (token !== undefined);
+  }
+
+  /** The names of the objects and prefixes directly below `prefix`. It stops at the page on which it has `enough`. */
+  async names(prefix: string, enough = Infinity): Promise<string[]> {
+    const names = new Set<string>();
+    for await (const { objects, prefixes } of this.pages({ prefix, delimited: true })) {
+      for (const { key } of objects) names.add(key.slice(prefix.length));
+      for (const below of prefixes) names.add(below.slice(prefix.length, -1));
+      if (names.size >= enough) break;
+    }
+    // Some tools create an empty object that stands for a folder.
+    names.delete('');
+    return [...names];
+  }
+
+  #call<T>(counter: keyof DiskHealth, request: () => Promise<T>, transfers?: Transfers): Promise<T> {
+    if (this.#ended !== undefined) return Promise.reject(this.#ended);
+    const startedMs = this.clock.monotonicMs();
+    return new Promise((resolve, reject) => {
+      this.#running.add(reject);
+      request()
+        .then((result) => {
+          if (transfers !== undefined) {
+            transfers.operations++;
+            transfers.ms += this.clock.monotonicMs() - startedMs;
+          }
+          resolve(result);
+        })
+        .catch((thrown: unknown) => {
+          const error = asOperatingError(thrown, { disk: this.address });
+          if (this.#ended === undefined) this.health[error.code === 'ETIMEDOUT' ? 'stalls' : counter]++;
+          throw error;
+        })
+        .catch(reject)
+        .finally(() => this.#running.delete(reject));
+    });
+  }
+}

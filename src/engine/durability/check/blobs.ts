@@ -1,0 +1,320 @@
+/**
+ * Checks the rules for blobs: a blob has a row exactly if something refers to it, its reference count is right, its missing shards are
+ * recorded, and no space is both free and in use. References are counted for a bounded run of blobs at a time, with one pass over all
+ * extents for each run.
+ */
+import { partitionPoint } from '../../../base/data/sorted.js';
+import { attempt } from '../../../base/data/bytes.js';
+import { type BlobId, isBorrowed } from '../../../base/data/ids.js';
+import { type Location, contentBytesOf } from '../../../base/data/location.js';
+import { plural } from '../../../base/plural.js';
+import {
+  decodeEndangered,
+  decodeReferences,
+  encodeEndangered,
+  encodeReferences,
+  lentKey,
+  parseLoanKey,
+  unusedKey,
+  usedKey,
+} from '../../../metadata/index/schema/blob-rows.js';
+import { GIVEN_UP } from '../../../metadata/index/schema/extent-row.js';
+import { SAVED_GENERATION } from '../../../metadata/index/schema/snapshot-rows.js';
+import {
+  blobKey,
+  endangeredKey,
+  freeKey,
+  parseBlobKey,
+  parseFreeKey,
+  parseStagedBlobKey,
+  stagedBlobKey,
+  referencesKey,
+  TABLES,
+  writeBackKey,
+} from '../../../metadata/index/schema/tables.js';
+import { samePlace, blobEpoch } from '../../../data/storage/format/location-codec.js';
+import { CHECK_BLOBS_MAX } from '../limits.js';
+import type { Findings } from './finding.js';
+import { dropRow } from './repairs.js';
+import { blobs, extents, keysOf, locationIn, type Reading, borrowedBlobs, type BlobRow } from '../survey/rows.js';
+import { encodeSetting, featureKey, unverifiedLoansEpoch, unverifiedLoansKey } from '../../../metadata/index/schema/pool-rows.js';
+import type { Transaction } from '../../../metadata/index/api/index-store.js';
+
+/** The check yields to other work after this many single-row lookups. */
+const BLOBS_BETWEEN_PAUSES = 128;
+
+/** What the check of blobs needs to know besides the rows. */
+export interface BlobsOptions {
+  /** The pool's disks. If undefined, every disk number is accepted. */
+  readonly disks: ReadonlySet<number> | undefined;
+  /** Rows that may refer to blobs are damaged, so no blob is reported as unreferenced. */
+  readonly doubtful: boolean;
+}
+
+/** A run of blobs in ascending order, with the size and the counted references of each. */
+class Run {
+  readonly ids = new Float64Array(CHECK_BLOBS_MAX);
+  readonly bytes = new Float64Array(CHECK_BLOBS_MAX);
+  readonly references = new Uint32Array(CHECK_BLOBS_MAX);
+  size = 0;
+  /** The run covers the blob numbers up to and including this one, with or without a row. */
+  end = Infinity;
+  /** The run covers the blob numbers after this one. */
+  start = -1;
+
+  restart(): void {
+    this.start = this.end === Infinity ? -1 : this.end;
+    this.end = Infinity;
+    this.size = 0;
+    this.references.fill(0);
+  }
+
+  covers(blob: BlobId): boolean {
+    return blob > this.start && blob <= this.end;
+  }
+
+  /** Returns -1 if the blob has no row. */
+  indexOf(blob: BlobId): number {
+    const index = partitionPoint(this.size, (at) => (this.ids[at] ?? 0) < blob);
+    return index < this.size && this.ids[index] === blob ? index : -1;
+  }
+}
+
+export async function checkBlobs(reading: Reading, findings: Findings, options: BlobsOptions): Promise<void> {
+  const run = new Run();
+  const rows = usedBlobs(reading);
+  for (let first = true, more = true; more; first = false) {
+    run.restart();
+    more = false;
+    for (;;) {
+      const next = await rows.next();
+      if (next.done === true) break;
+      const { value } = next;
+      await checkLocation(reading, findings, options, value.blob, value.location);
+      run.ids[run.size] = value.blob;
+      run.bytes[run.size] = value.location === undefined || value.location.bytes === 0 ? Infinity : contentBytesOf(value.location);
+      if (++run.size < CHECK_BLOBS_MAX) continue;
+      run.end = value.blob;
+      more = true;
+      break;
+    }
+    await countExtents(reading, findings, run);
+    await countStagedBlobs(reading, findings, run, first);
+    await countLoans(reading, findings, run);
+    for (let index = 0; index < run.size; index++) {
+      await checkReferences(reading, findings, options, run.ids[index] ?? 0, run.references[index] ?? 0);
+      if (index % BLOBS_BETWEEN_PAUSES === 0) await reading.pause(0);
+    }
+  }
+  await checkStrays(reading, findings);
+  await checkFree(reading, findings);
+}
+
+/** The ids of borrowed blobs follow all others. */
+async function* usedBlobs(reading: Reading): AsyncGenerator<BlobRow> {
+  yield* blobs(reading);
+  yield* borrowedBlobs(reading, 'used');
+}
+
+async function countLoans(reading: Reading, findings: Findings, run: Run): Promise<void> {
+  for await (const [blob, borrower] of keysOf(reading, TABLES.lent, parseLoanKey)) {
+    if (blob === 0 || !run.covers(blob)) continue;
+    const at = run.indexOf(blob);
+    const message = `partition ${borrower} has borrowed blob ${blob}, which is not in the index`;
+    if (at >= 0) run.references[at] = (run.references[at] ?? 0) + 1;
+    else findings.add('blob-missing', { blob }, message, 'the loan is removed', dropRow(lentKey(blob, borrower)));
+  }
+}
+
+async function countExtents(reading: Reading, findings: Findings, run: Run): Promise<void> {
+  for await (const { ino, generation, extent } of extents(reading)) {
+    if (extent.kind !== 'blob' || extent.blob === GIVEN_UP || !run.covers(extent.blob)) continue;
+    const { blob, blobOffset, offset, bytes } = extent;
+    const at = run.indexOf(blob);
+    const isSaved = generation >= SAVED_GENERATION;
+    const where = `${bytes} bytes of file ${ino} at offset ${offset}${isSaved ? ' in a snapshot' : ''}`;
+    const place = isSaved ? { blob } : { ino, blob };
+    if (at < 0) {
+      findings.add('blob-missing', place, `${where} are in blob ${blob}, which is not in the index: reading them fails with EIO`);
+      continue;
+    }
+    run.references[at] = (run.references[at] ?? 0) + 1;
+    if (blobOffset + bytes > (run.bytes[at] ?? 0))
+      findings.add('extent-outside', place, `${where} are mapped past the end of blob ${blob}: reading them fails with EIO`);
+  }
+}
+
+async function countStagedBlobs(reading: Reading, findings: Findings, run: Run, report: boolean): Promise<void> {
+  for await (const { writeBackId, blob } of keysOf(reading, TABLES.stagedBlob, parseStagedBlobKey)) {
+    const stray = (await reading.view.get(writeBackKey(writeBackId))) === undefined;
+    if (stray && report) {
+      const message = `blob ${blob} is staged for write-back ${writeBackId}, which does not exist`;
+      findings.add(
+        'part-stray',
+        { blob },
+        message,
+        'the staged blob is removed from the write-back',
+        dropRow(stagedBlobKey(writeBackId, blob)),
+      );
+    }
+    if (!run.covers(blob)) continue;
+    const at = run.indexOf(blob);
+    if (at >= 0) run.references[at] = (run.references[at] ?? 0) + 1;
+    else
+      findings.add(
+        'blob-missing',
+        { blob },
+        `write-back ${writeBackId} has staged blob ${blob}, which is not in the index`,
+        'the staged blob is removed from the write-back',
+        dropRow(stagedBlobKey(writeBackId, blob)),
+      );
+  }
+}
+
+async function checkReferences(
+  reading: Reading,
+  findings: Findings,
+  { doubtful }: BlobsOptions,
+  blob: BlobId,
+  counted: number,
+): Promise<void> {
+  const value = await reading.view.get(referencesKey(blob));
+  const stored = value === undefined ? 1 : attempt(() => decodeReferences(value));
+  if (counted === 0) {
+    if (doubtful) return;
+    const message = `nothing refers to blob ${blob}, but its space has not been freed`;
+    findings.add('blob-unreferenced', { blob }, message, 'its space is freed', async (tx) => {
+      const location = await tx.get(usedKey(blob));
+      if (location === undefined) return false;
+      for (const key of [usedKey(blob), referencesKey(blob), endangeredKey(blob)]) tx.delete(key);
+      tx.put(unusedKey(blob), location);
+      await doubtLoans(tx, blob);
+      return true;
+    });
+    return;
+  }
+  if (stored === counted) return;
+  const message = `blob ${blob} has a reference count of ${stored ?? '?'}, but it should be ${counted}`;
+  findings.add('references', { blob }, message, 'the count is corrected', async (tx) => {
+    if ((await tx.get(usedKey(blob))) === undefined) return false;
+    if (counted > 1) tx.put(referencesKey(blob), encodeReferences(counted));
+    else tx.delete(referencesKey(blob));
+    await doubtLoans(tx, blob);
+    return true;
+  });
+}
+
+/** The missing reference may have been a loan, so the blob is not freed until the other partitions have stated what they borrow. */
+async function doubtLoans(tx: Transaction, blob: BlobId): Promise<void> {
+  if (isBorrowed(blob) || (await tx.get(featureKey('loans'))) === undefined) return;
+  tx.put(unverifiedLoansKey(), encodeSetting(String(Math.max(blobEpoch(blob) + 1, await unverifiedLoansEpoch(tx)))));
+}
+
+async function checkLocation(
+  { view }: Reading,
+  findings: Findings,
+  { disks }: BlobsOptions,
+  blob: BlobId,
+  location: Location | undefined,
+): Promise<void> {
+  if (location === undefined) return;
+  if (location.blob !== blob) {
+    findings.add('location', { blob }, `the index row of blob ${blob} holds the location of blob ${location.blob}`);
+    return;
+  }
+  if (location.inconsistent) findings.add('blob-inconsistent', { blob }, inconsistentMessage(blob));
+  const value = await view.get(endangeredKey(blob));
+  const known = new Set(value === undefined ? [] : (attempt(() => decodeEndangered(value)) ?? []));
+  const nowhere: number[] = [];
+  const gone: number[] = [];
+  for (const [shard, { disk }] of location.shards.entries()) {
+    if (known.has(shard)) continue;
+    if (disk === 0) nowhere.push(shard);
+    else if (disks?.has(disk) === false) gone.push(shard);
+  }
+  const repair = 'the shards are recorded as missing, so that heal rebuilds them';
+  if (nowhere.length > 0)
+    findings.add(
+      'endangered-missing',
+      { blob },
+      `blob ${blob} lacks ${plural(nowhere.length, 'shard that is', 'shards that are')} not recorded as missing: ${nowhere.join(', ')}`,
+      repair,
+      recordMissing(blob, nowhere),
+    );
+  if (gone.length > 0)
+    findings.add(
+      'blob-disk',
+      { blob },
+      `blob ${blob} has ${plural(gone.length, 'shard on a disk that does', 'shards on disks that do')} not belong to this pool: ${gone.join(', ')}`,
+      repair,
+      recordMissing(blob, gone),
+    );
+  const beyond = [...known].filter((shard) => shard >= location.shards.length);
+  if (beyond.length > 0 || (value !== undefined && known.size === 0))
+    findings.add(
+      'endangered-stray',
+      { blob },
+      `blob ${blob} has an invalid list of missing shards`,
+      'the list is removed',
+      dropRow(endangeredKey(blob)),
+    );
+}
+
+export function inconsistentMessage(blob: BlobId): string {
+  return `the parity of blob ${blob} disagrees with its data, and the wrong shards cannot be identified: restore its files from a backup`;
+}
+
+/** Returns a repair that records shards as missing, so that heal rebuilds them. */
+export function recordMissing(blob: BlobId, shards: readonly number[]): ReturnType<typeof dropRow> {
+  return async (tx) => {
+    if ((await tx.get(blobKey(blob))) === undefined) return false;
+    const value = await tx.get(endangeredKey(blob));
+    const before = value === undefined ? [] : (attempt(() => decodeEndangered(value)) ?? []);
+    tx.put(endangeredKey(blob), encodeEndangered([...new Set([...before, ...shards])].sort((a, b) => a - b)));
+    return true;
+  };
+}
+
+/** Finds rows that describe a blob that does not exist. */
+async function checkStrays(reading: Reading, findings: Findings): Promise<void> {
+  for await (const blob of keysOf(reading, TABLES.references, parseBlobKey)) {
+    if ((await reading.view.get(usedKey(blob))) !== undefined) continue;
+    findings.add(
+      'references',
+      { blob },
+      `there is a reference count for blob ${blob}, which does not exist`,
+      'the count is removed',
+      dropRow(referencesKey(blob)),
+    );
+  }
+  for await (const blob of keysOf(reading, TABLES.endangered, parseBlobKey)) {
+    if ((await reading.view.get(blobKey(blob))) !== undefined) continue;
+    findings.add(
+      'endangered-stray',
+      { blob },
+      `there is a list of missing shards for blob ${blob}, which does not exist`,
+      'the list is removed',
+      dropRow(endangeredKey(blob)),
+    );
+  }
+}
+
+/** Checks that no space that waits to be freed is in use. */
+async function checkFree(reading: Reading, findings: Findings): Promise<void> {
+  for await (const { blob, serial } of keysOf(reading, TABLES.free, parseFreeKey)) {
+    const inUse = await reading.view.get(blobKey(blob));
+    const value = inUse === undefined ? undefined : await reading.view.get(freeKey(blob, serial));
+    if (inUse === undefined || value === undefined) continue;
+    const now = locationIn(inUse);
+    const free = locationIn(value);
+    const shared = serial === 0 || now?.shards.some((place, shard) => place.disk !== 0 && free !== undefined && same(place, free, shard));
+    if (shared !== true) continue;
+    const message = `blob ${blob} is in use, but its space is about to be freed`;
+    findings.add('free-in-use', { blob }, message, 'the space is kept', dropRow(freeKey(blob, serial)));
+  }
+}
+
+function same(place: Location['shards'][number], free: Location, shard: number): boolean {
+  const other = free.shards[shard];
+  return other !== undefined && samePlace(place, other);
+}

@@ -1,0 +1,468 @@
+/**
+ * The namespace of one pool. It passes each operation of the `Namespace` interface to the component that implements it. The daemon creates
+ * it after the index and the storage layer are open, and closes it before them.
+ */
+import { when, type Awaitable } from '../../base/async/awaitable.js';
+import { DecodeError } from '../../base/data/bytes.js';
+import { asOperatingError, refuse, ignoreFailure } from '../../base/errors.js';
+import type { Location } from '../../base/data/location.js';
+import { type Committed, readOnlyError } from '../../metadata/index/api/index-store.js';
+import { type InodeRow, ROOT_INO } from '../../metadata/index/schema/inode-row.js';
+import { isUndecided } from '../../metadata/index/schema/pool-rows.js';
+import type { Counters } from '../../metadata/index/schema/work-rows.js';
+import type { StoredBlob } from '../../data/storage/api/storage.js';
+import { classOf } from '../../metadata/index/schema/class-rows.js';
+import { isBlobDeleted } from '../namespace/content/deleted-blobs.js';
+import { QUOTA_NEAR_BYTES } from '../namespace/limits.js';
+import type { Quota } from '../namespace/transactions/quotas.js';
+import { fileType, isDirectory, opensForWrite, PERMISSION_BITS, S_IFDIR, S_IFREG } from '../namespace/api/modes.js';
+import type {
+  AllocateMode,
+  AttributeChange,
+  Attributes,
+  Caller,
+  DirectoryEntry,
+  FileSystemStatus,
+  Handle,
+  Ino,
+  Namespace,
+  OpenPlace,
+  RenameFlags,
+  StaleFile,
+} from '../namespace/api/namespace.js';
+import { createComponents, type Components } from './components.js';
+import { attributesOf, type ActiveInode } from '../namespace/inodes/active-inode.js';
+import type { NamespaceOptions } from './options.js';
+import { placementOf, type Placement } from '../namespace/read/placement.js';
+import type { ReadResult } from '../namespace/read/reader.js';
+import type { QuotaLimits } from '../namespace/tree/quota-keeper.js';
+import { clearDeadSessions, finishCuts, initialiseNamespace, newRoot } from '../namespace/recovery.js';
+import { statusOf } from '../namespace/content/space.js';
+import { PublicComponents } from './public-components.js';
+
+/** The pauses before each request to the kernel to forget a file whose size it has wrong. */
+const FORGET_AFTER_MS = [1, 5, 50, 500];
+
+/** The namespace's current figures, for the status report and tests. */
+export interface NamespaceStatus extends Counters {
+  readonly dirtyBytes: number;
+  readonly openHandles: number;
+  readonly activeInodes: number;
+  readonly pinnedBlobs: number;
+}
+
+export class PoolNamespace extends PublicComponents implements Namespace {
+  readonly #options: NamespaceOptions;
+  readonly #components: Components;
+  #closing = false;
+
+  constructor(options: NamespaceOptions) {
+    const components = createComponents(options, { stopped: () => this.#closing, checkWritable: () => this.#checkWritable() });
+    super(components);
+    this.#options = options;
+    this.#components = components;
+  }
+
+  /**
+   * Loads or creates the required rows, finishes urgent recovery, and starts the background work.
+   * @throws DecodeError if a row that is needed before any change is damaged; a read-only namespace starts anyway
+   */
+  async start(): Promise<void> {
+    const { readOnly, clock, epoch, log, inherited } = this.#options;
+    const damage = await this.metadataStore.load();
+    this.gate.undecided = await isUndecided(this.metadataStore.index);
+    const root = await Promise.resolve()
+      .then(() => this.metadataStore.inode(ROOT_INO))
+      .catch(ignoreFailure);
+    await this.metadataStore.clockWatch.notBefore(root?.ctime.seconds ?? 0);
+    await this.objects.load();
+    await this.outbox.load();
+    await this.space.refresh();
+    if (damage !== undefined && !readOnly) throw new DecodeError(damage);
+    if (inherited !== undefined) await this.takeover.take(inherited);
+    const isNew = damage === undefined && this.metadataStore.counters.inodes === 0;
+    if (readOnly && isNew) this.#components.activeInodes.emptyRoot = newRoot(clock.now());
+    await this.meter.survey.load();
+    // A read-only session begins an epoch too, and the next one would take that for the work of an earlier release.
+    if (readOnly && this.#options.index.writable && this.meter.survey.isComplete && !isNew) await this.meter.survey.begin();
+    if (readOnly) return;
+    this.#options.storage.onLostBlob((blob) => isBlobDeleted(this.metadataStore, blob, clock));
+    await initialiseNamespace(this.metadataStore, clock);
+    await this.meter.survey.begin();
+    const cuts = await finishCuts(this.metadataStore, clock);
+    const { activeInodes, linkedLocks } = this.#components;
+    const once = (name: string, what: string, step: () => Promise<void>): void =>
+      this.tasks.add({ name, what, effect: 'writes', step }).run();
+    once('crash-cleanup', 'cleanup after the previous daemon', async () => {
+      const stopped = (): boolean => this.#closing;
+      const { writeBacks, orphans } = await clearDeadSessions(this.metadataStore, activeInodes, { epoch, clock, log, stopped });
+      if (cuts + writeBacks + orphans > 0)
+        log('info', 'cleaned up the unfinished work of the previous daemon', { cuts, uploads: writeBacks, orphans });
+    });
+    if (this.metadataStore.countsChanges) once('upload-cleanup', 'removal of ended uploads', () => this.objects.uploads.resume());
+    this.#components.snapshots.resume();
+    this.mirrors.resume();
+    once('lock-survey', 'survey of locks', () => linkedLocks.start());
+    this.packer.start();
+    this.repacker.start();
+    await this.meter.start();
+    this.outbox.start();
+    this.objects.keyMover.start(inherited !== undefined);
+    if (this.metadataStore.features.has('classes')) this.classes.resume();
+    if (this.metadataStore.quotas.size > 0) this.quotas.resume();
+    this.ownerQuotas.resume();
+  }
+
+  #checkWritable(): void {
+    const { readOnly, index, storage } = this.#options;
+    if (readOnly || storage.syncBlocked) throw readOnlyError('EROFS');
+    if (!index.writable) throw readOnlyError(index.refusalCode);
+  }
+
+  /** With `durability=close`, a change must be durable before the caller gets its result. */
+  #settled<T>(change: () => Awaitable<Committed<T>>): Awaitable<T> {
+    this.#checkWritable();
+    return this.activity.during(() => when(change(), this.#resultOf));
+  }
+
+  readonly #resultOf = <T>({ value, position }: Committed<T>): Awaitable<T> => {
+    const { settings, index } = this.#options;
+    return settings.durability === 'close' && position > 0 ? index.durable(position).then(() => value) : value;
+  };
+
+  /**
+   * Runs a change that adds to the index. The last space on full disks is kept for deletions.
+   * @throws OperatingError ENOSPC
+   */
+  #made(change: () => Awaitable<Committed<InodeRow>>): Awaitable<Attributes> {
+    this.#checkWritable();
+    return when(this.#components.writeBack.room(), () =>
+      when(this.#settled(change), (row) => attributesOf(row, this.#components.activeInodes.get(row.ino))),
+    );
+  }
+
+  #removed(change: () => Awaitable<Committed<void>>): Awaitable<void> {
+    return when(this.space.paceDeletion(), () => this.#settled(change));
+  }
+
+  status(): NamespaceStatus {
+    return {
+      ...this.metadataStore.counters,
+      dirtyBytes: this.#components.budget.usedBytes,
+      openHandles: this.#components.files.size,
+      activeInodes: this.#components.activeInodes.size,
+      pinnedBlobs: this.pins.size,
+    };
+  }
+
+  /** Returns the inodes that are open for writing, of which the kernel may hold unsaved pages. */
+  writers(): Ino[] {
+    const open = this.#components.activeInodes.all().filter((active) => active.handles.some(({ writes }) => writes));
+    return open.map(({ ino }) => ino);
+  }
+
+  /** Returns the removed inodes that the kernel still knows, for a daemon that takes the mount over. */
+  ghosts(): InodeRow[] {
+    return this.#components.activeInodes.ghosts();
+  }
+
+  /**
+   * Sets a directory's quota.
+   * @throws OperatingError ENOENT, ENOTDIR, ENOSPC, EROFS
+   */
+  async setQuota(ino: Ino, limits: QuotaLimits): Promise<void> {
+    this.#checkWritable();
+    await this.quotas.set(ino, limits);
+  }
+
+  /** @throws OperatingError ENODATA, EROFS */
+  async clearQuota(ino: Ino): Promise<void> {
+    this.#checkWritable();
+    await this.quotas.clear(ino);
+  }
+
+  /**
+   * Returns the quota of an inode and the enclosing ones, innermost first.
+   * @throws OperatingError ESTALE
+   */
+  async quotasAround(ino: Ino): Promise<[number, Quota][]> {
+    const { quotas } = this.metadataStore;
+    return quotas.chain((await this.#components.activeInodes.row(ino)).quota).filter(([, { state }]) => state !== 'clearing');
+  }
+
+  /** Records rebuilt shards of a blob. Returns false if nothing refers to the blob, or if its shards have moved since `old`. */
+  moved(old: Location, now: StoredBlob): Promise<boolean> {
+    return this.metadataStore.locations.move(old, now.location);
+  }
+
+  lookup(parent: Ino, name: string): Awaitable<Attributes | undefined> {
+    return this.#components.directories.lookup(parent, name);
+  }
+
+  /**
+   * Returns where the committed content is stored, one page from offset `from` on.
+   * @throws OperatingError ESTALE
+   */
+  placement(ino: Ino, from: number): Promise<Placement> {
+    return placementOf(this.metadataStore, this.#components.activeInodes, ino, from);
+  }
+
+  getattr(ino: Ino, handle?: Handle): Awaitable<Attributes> {
+    return this.#components.files.attributes(ino, handle);
+  }
+
+  setattr(ino: Ino, change: AttributeChange, caller: Caller, handle?: Handle): Awaitable<Attributes> {
+    this.#checkWritable();
+    const { attributes, lockedFiles } = this.#components;
+    const { chattr } = change;
+    if (chattr !== undefined)
+      return when(
+        this.#settled(() => this.locker.setForKernel(ino, chattr, caller.flushKernel)),
+        () => this.getattr(ino),
+      );
+    const admits = lockedFiles.admits(ino, change, handle);
+    if (admits === true) return attributes.set(ino, change, caller, handle);
+    return when(admits, (admitted) => (admitted ? attributes.set(ino, change, caller, handle) : this.getattr(ino)));
+  }
+
+  forget(ino: Ino, count: number, delivered = true): void {
+    if (this.#components.activeInodes.forget(ino, count, delivered)) this.#components.writeBack.staleSizes.forget(ino);
+  }
+
+  hold(ino: Ino): Promise<() => Promise<void>> {
+    return this.#components.activeInodes.hold(ino);
+  }
+
+  readlink(ino: Ino): Awaitable<Buffer> {
+    return this.#components.directories.readlink(ino);
+  }
+
+  symlink(parent: Ino, name: string, target: Uint8Array, caller: Caller): Awaitable<Attributes> {
+    return this.#made(() => this.#components.directories.symlink(parent, name, target, caller));
+  }
+
+  mknod(parent: Ino, name: string, mode: number, rdev: number, caller: Caller): Awaitable<Attributes> {
+    const type = fileType(mode) === 0 ? S_IFREG : fileType(mode);
+    if (isDirectory(type)) refuse('EPERM', 'mknod cannot create a directory');
+    return this.#made(() => this.#components.directories.make(parent, name, type | (mode & PERMISSION_BITS), caller, { rdev }));
+  }
+
+  mkdir(parent: Ino, name: string, mode: number, caller: Caller): Awaitable<Attributes> {
+    return this.#made(() => this.#components.directories.make(parent, name, S_IFDIR | (mode & PERMISSION_BITS), caller));
+  }
+
+  unlink(parent: Ino, name: string): Awaitable<void> {
+    return this.#removed(() => this.#components.directories.unlink(parent, name));
+  }
+
+  rmdir(parent: Ino, name: string): Awaitable<void> {
+    return this.#removed(() => this.#components.directories.rmdir(parent, name));
+  }
+
+  rename(parent: Ino, name: string, newParent: Ino, newName: string, flags: RenameFlags): Awaitable<readonly Ino[]> {
+    this.#checkWritable();
+    // A reader of the new name must find everything that was written before the rename.
+    const committed = when(
+      this.metadataStore.dirent(parent, name),
+      (source) => source && when(this.#components.lockedFiles.checkMove(source.ino), () => this.#components.files.commitInode(source.ino)),
+    );
+    return when(committed, () =>
+      this.#settled(() => this.#components.renames.rename({ parent, name }, { parent: newParent, name: newName }, flags)),
+    );
+  }
+
+  link(ino: Ino, newParent: Ino, newName: string): Awaitable<Attributes> {
+    this.#checkWritable();
+    return this.#components.files.named(ino, () => this.#made(() => this.#components.directories.link(ino, newParent, newName)));
+  }
+
+  open(ino: Ino, flags: number, caller: Caller): Awaitable<Handle> {
+    if (opensForWrite(flags)) this.#checkWritable();
+    return this.#components.files.open(ino, flags, caller);
+  }
+
+  create(parent: Ino, name: string, mode: number, flags: number, caller: Caller): Awaitable<{ attributes: Attributes; handle: Handle }> {
+    this.#checkWritable();
+    this.#components.files.checkCount();
+    let handle = 0;
+    const made = (row: InodeRow): void => {
+      handle = this.#components.files.created(row, flags);
+    };
+    const created = this.#made(() => this.#components.directories.make(parent, name, S_IFREG | (mode & PERMISSION_BITS), caller, { made }));
+    if (!(created instanceof Promise)) return { attributes: created, handle };
+    return created.then(
+      (attributes) => ({ attributes, handle }),
+      (error: unknown) => {
+        // The file was created but could not be made durable. It stays, and its handle is dropped.
+        this.#components.files.abandon(handle);
+        throw error;
+      },
+    );
+  }
+
+  async createUnnamed(parent: Ino, mode: number, flags: number, caller: Caller): Promise<{ attributes: Attributes; handle: Handle }> {
+    this.#checkWritable();
+    this.#components.files.checkCount();
+    await this.#components.writeBack.room();
+    let handle = 0;
+    const { value } = await this.#components.directories.makeUnnamed(
+      parent,
+      S_IFREG | (mode & PERMISSION_BITS),
+      caller,
+      this.#options.epoch,
+      (row) => {
+        handle = this.#components.files.created(row, flags);
+      },
+    );
+    return { attributes: attributesOf(value, this.#components.activeInodes.get(value.ino)), handle };
+  }
+
+  read(ino: Ino, handle: Handle, offset: number, bytes: number): Awaitable<ReadResult> {
+    return this.activity.during(() => this.#components.files.read(ino, handle, offset, bytes));
+  }
+
+  contentAtHand(ino: Ino, handle: Handle, bytesMax: number): readonly Uint8Array[] | undefined {
+    return this.#components.files.contentAtHand(ino, handle, bytesMax);
+  }
+
+  write(ino: Ino, handle: Handle, offset: number, data: Uint8Array, caller: Caller): Awaitable<number> {
+    try {
+      this.#checkWritable();
+    } catch (error) {
+      const active = this.#components.files.active(ino, handle);
+      this.#components.writeBack.refused(active, offset + data.length, asOperatingError(error), caller);
+      throw error;
+    }
+    return this.activity.during(() => this.#components.files.write(ino, handle, offset, data, caller));
+  }
+
+  flush(ino: Ino, handle: Handle): Awaitable<void> {
+    return this.activity.during(() => this.#components.files.flush(ino, handle));
+  }
+
+  fsync(ino: Ino, handle: Handle): Awaitable<void> {
+    return this.activity.during(() => this.#components.files.fsync(ino, handle));
+  }
+
+  release(ino: Ino, handle: Handle): Awaitable<void> {
+    const staleTimes = this.#components.activeInodes.get(ino)?.staleTimes === true;
+    return when(this.#components.files.release(ino, handle), () => {
+      if (staleTimes || this.#components.writeBack.staleSizes.has(ino)) void this.tasks.finish(() => this.#haveForgotten(ino, staleTimes));
+    });
+  }
+
+  /** Asks the kernel to forget the wrong size or times of a closed file. The kernel still holds the file for a moment after a RELEASE. */
+  async #haveForgotten(ino: Ino, staleTimes: boolean): Promise<void> {
+    for (const afterMs of FORGET_AFTER_MS) {
+      await this.#options.clock.sleep(afterMs);
+      const open = (this.#components.activeInodes.get(ino)?.handles.length ?? 0) > 0;
+      if (open || this.#closing || !(staleTimes || this.#components.writeBack.staleSizes.has(ino))) return;
+      this.#options.onInvalidate?.(ino);
+    }
+  }
+
+  openForWriting(ino: Ino): boolean {
+    return this.#components.activeInodes.get(ino)?.openForWriting ?? false;
+  }
+
+  distrustsCache(ino: Ino): boolean {
+    return this.#components.lockedFiles.distrustsCache(ino) || this.#components.writeBack.staleSizes.has(ino);
+  }
+
+  staleFile(ino: Ino): StaleFile | undefined {
+    return this.#components.files.staleFile(ino);
+  }
+
+  startsNearQuota(ino: Ino): boolean {
+    const active = this.#components.activeInodes.get(ino);
+    return active?.size === 0 && !this.#components.writeBack.fitsQuota(active, QUOTA_NEAR_BYTES);
+  }
+
+  get full(): boolean {
+    return this.#components.writeBack.full;
+  }
+
+  async seek(ino: Ino, handle: Handle, offset: number, whence: 'data' | 'hole'): Promise<number> {
+    return this.#components.ranges.seek(this.#components.files.active(ino, handle), offset, whence);
+  }
+
+  async allocate(ino: Ino, handle: Handle, offset: number, bytes: number, mode: AllocateMode, caller: Caller): Promise<void> {
+    this.#checkWritable();
+    return await this.#components.ranges.allocate(this.#components.files.active(ino, handle), offset, bytes, mode, caller);
+  }
+
+  async copyRange(source: OpenPlace, target: OpenPlace, bytes: number, caller: Caller): Promise<number> {
+    this.#checkWritable();
+    const place = ({ ino, handle, offset }: OpenPlace): { active: ActiveInode; offset: number } => ({
+      active: this.#components.files.active(ino, handle),
+      offset,
+    });
+    await this.#components.writeBack.room();
+    return await this.#components.ranges.copy(place(source), place(target), bytes, caller);
+  }
+
+  readdir(ino: Ino, offset: number, plus: boolean, room: (entry: DirectoryEntry) => boolean): Awaitable<void> {
+    return this.#components.directories.list(ino, offset, plus, room);
+  }
+
+  async fsyncdir(ino: Ino): Promise<void> {
+    await this.#components.directories.check(ino);
+    await this.activity.during(() => this.#options.index.durable());
+  }
+
+  setxattr(ino: Ino, name: string, value: Uint8Array, flags: number): Awaitable<void> {
+    this.#checkWritable();
+    return when(this.#components.writeBack.room(), () => this.#components.xattrs.set(ino, name, value, flags));
+  }
+
+  getxattr(ino: Ino, name: string): Awaitable<Buffer | undefined> {
+    return this.#components.xattrs.get(ino, name);
+  }
+
+  listxattr(ino: Ino): Awaitable<string[]> {
+    return this.#components.xattrs.list(ino);
+  }
+
+  removexattr(ino: Ino, name: string): Awaitable<void> {
+    this.#checkWritable();
+    return this.#components.xattrs.remove(ino, name);
+  }
+
+  async statfs(ino: Ino = ROOT_INO): Promise<FileSystemStatus> {
+    const { quotas, classes, counters } = this.metadataStore;
+    const row = quotas.size > 0 || classes.areUsed ? await this.#components.activeInodes.row(ino) : undefined;
+    const pool = statusOf(await this.space.capacity(row && classOf(row)), this.#components.budget.usedBytes, counters.inodes);
+    return row === undefined || quotas.size === 0 ? pool : quotas.statusBelow(row.quota, pool);
+  }
+
+  /** @param unlinkedToo also commits unlinked files, which only a takeover of the mount needs */
+  async syncAll(unlinkedToo = false): Promise<void> {
+    const changed = this.#components.activeInodes
+      .all()
+      .filter((active) => active.top !== undefined && !active.restoring && (unlinkedToo || active.row.links > 0));
+    await this.#components.scheduler.commitAll(changed);
+    if (!this.#options.readOnly) await this.#options.index.durable();
+  }
+
+  /** Resolves when no background work is running. */
+  async idle(): Promise<void> {
+    await this.tasks.idle();
+  }
+
+  async close(): Promise<void> {
+    this.#closing = true;
+    this.#components.scheduler.stop();
+    // Files are committed while the steps in progress end.
+    this.tasks.track(this.tasks.stop());
+    await Promise.all([this.loans.close(), this.mirrors.pause()]);
+    try {
+      if (this.#options.index.writable) await this.syncAll();
+    } finally {
+      await this.tasks.idle();
+      await this.tasks.stop();
+      this.#components.fetcher.close();
+      this.#components.windows.close();
+      this.objects.close();
+    }
+  }
+}

@@ -1,0 +1,41 @@
+/** Ends a transfer, and frees its spool. That works on a full pool. */
+import { ignoreFailure } from '../../../base/errors.js';
+import { changedInode } from '../../../metadata/index/schema/inode-row.js';
+import type { Ino } from '../../namespace/api/namespace.js';
+import { nameOf } from '../../namespace/transactions/entry-names.js';
+import { grown } from '../../namespace/tree/directories.js';
+import { asReceiver, putMirror, type ReceiverParts, receivingAt } from './receipts.js';
+import { dropPlan } from './stored-plan.js';
+
+/** A directory that holds no state becomes an ordinary one again. It is removed if it was made for the transfer. */
+export async function discardReceipt(parts: ReceiverParts, directory: Ino, promotes: boolean): Promise<void> {
+  const { metadataStore, activeInodes } = parts;
+  const { receipt, ...row } = receivingAt(metadataStore, directory);
+  // The snapshot would keep the space of a copy that is deleted again.
+  const snapshot = promotes && receipt.restores === 'copy' ? parts.snapshots.all().find(({ id }) => id === row.holds?.snapshot) : undefined;
+  if (snapshot?.heldUntilSeconds === 0) await parts.snapshots.delete(snapshot.name, true);
+  await dropPlan(parts, receipt.records);
+  await metadataStore.cleanUp(async (change) => {
+    asReceiver(change);
+    change.quotas.enforced = false;
+    for (const ino of [receipt.records, receipt.data]) {
+      const file = await change.inode(ino);
+      if (file !== undefined) await activeInodes.removeOrphan(change, file);
+    }
+    putMirror(change, metadataStore, directory, promotes || row.holds === undefined ? undefined : row);
+  });
+  if (row.holds === undefined && receipt.madeDirectory === true) await removeIfEmpty(parts, directory).catch(ignoreFailure);
+}
+
+function removeIfEmpty({ changes, activeInodes, metadataStore }: ReceiverParts, directory: Ino): Promise<void> {
+  return changes.run(async (change, now) => {
+    const row = await change.inode(directory);
+    if (row?.size !== 0 || row.links === 0 || metadataStore.buckets.has(directory) || change.quotas.isSet(directory)) return;
+    const [name, above] = [await nameOf(change, row), await change.inode(row.parent)];
+    const entry = name === undefined ? undefined : await change.dirent(row.parent, name);
+    if (name === undefined || above === undefined || entry === undefined) return;
+    change.deleteDirent(row.parent, name, entry);
+    change.putInode(grown(above, -1, -1, now));
+    await activeInodes.remove(change, changedInode(row, { ctime: now }));
+  });
+}

@@ -1,0 +1,240 @@
+/** The mirrors of one pool. This file lets one receiver use a directory at a time, and one publication run at a time. */
+import { Mutex } from '../../../base/async/mutex.js';
+import { Semaphore } from '../../../base/async/semaphore.js';
+import type { Uuid } from '../../../base/data/ids.js';
+import { asOperatingError, OperatingError, refuse } from '../../../base/errors.js';
+import type { Supervisor } from '../../../base/tasks/supervisor.js';
+import type { Task } from '../../../base/tasks/task.js';
+import { ROOT_INO } from '../../../metadata/index/schema/inode-row.js';
+import type { MirrorRow } from '../../../metadata/index/schema/mirror-rows.js';
+import type { MissingFiles } from '../../namespace/api/missing-files.js';
+import { isDirectory } from '../../namespace/api/modes.js';
+import type { Ino } from '../../namespace/api/namespace.js';
+import type * as api from '../../namespace/api/mirrors.js';
+import { APPLY_RETRY_MS, RECEIVERS_MAX, SEND_READS_MAX } from '../limits.js';
+import { SavedState } from '../snapshots/saved-state.js';
+import { StatePaths } from '../snapshots/state-paths.js';
+import { discardReceipt } from './discarding.js';
+import { knownMissingIn } from './missing-ranges.js';
+import { holdLifecycles } from './held-lifecycles.js';
+import { Publication } from './publication.js';
+import { asReceiver, putMirror, type ReceiverParts } from './receipts.js';
+import { Receiver } from './receiver.js';
+import { SavedTree } from './saved-tree.js';
+import { Sender } from './sender.js';
+import { keptStates, pathText, rowAt } from './tree-states.js';
+
+export type PoolMirrorsOptions = Omit<ReceiverParts, 'readSlots' | 'checkRunning' | 'isInUse'> & {
+  readonly tasks: Supervisor;
+  readonly stopped: () => boolean;
+  /** @throws OperatingError EROFS */
+  readonly checkWritable: () => void;
+};
+
+const isUnfinished = ({ receipt }: MirrorRow): boolean => receipt !== undefined && receipt.phase !== 'staging';
+
+export class PoolMirrors implements api.MirrorStore {
+  readonly #parts: PoolMirrorsOptions & ReceiverParts;
+  /** It is held during a publication. The receivers bound the waiters, and the requests for a snapshot get EAGAIN beyond its limit. */
+  readonly #publishing = new Mutex(1024);
+  /** One entry for each receiver or command that uses a directory. A directory that is still to be made is 0. */
+  readonly #users = new Set<{ directory: Ino }>();
+  readonly #applying: Task;
+  readonly #discarding: Task;
+
+  constructor(options: PoolMirrorsOptions) {
+    const task = (name: string, what: string, work: () => Promise<void>): Task =>
+      options.tasks.add({
+        name,
+        what,
+        effect: 'writes',
+        retry: { firstMs: APPLY_RETRY_MS, maxMs: APPLY_RETRY_MS },
+        step: () => this.#publishing.enqueue(work),
+      });
+    this.#applying = task('mirror-update', 'application of received changes', () => this.#finishOthers());
+    this.#discarding = task('restore-cleanup', 'discarding an interrupted restore', () => this.#discardAbandoned());
+    const checkRunning = (): void => {
+      if (this.#applying.stopped) refuse('ECANCELED', 'the daemon is stopping', 'The transfer can be continued after its next start.');
+    };
+    const isInUse = (directory: Ino): boolean => [...this.#users].some((user) => user.directory === directory);
+    options.metadataStore.mirrors.onAbandoned = () => this.#discarding.run();
+    this.#parts = { ...options, readSlots: new Semaphore(SEND_READS_MAX), checkRunning, isInUse };
+    options.snapshots.afterMirrorChange = () => this.#publishing.enqueue(() => this.#finishOthers());
+  }
+
+  outgoing(options: api.SendOptions): Promise<api.PoolOutgoing> {
+    return Sender.open(this.#parts, options);
+  }
+
+  async knownMissing(path: readonly string[], snapshot = { id: Infinity, full: true }): Promise<MissingFiles> {
+    const { metadataStore, clock } = this.#parts;
+    const top = (await rowAt(metadataStore, path)) ?? refuse('ENOENT', `${pathText(path)} does not exist`);
+    return knownMissingIn(this.#parts, await SavedTree.open(metadataStore.index, clock, snapshot, top.ino));
+  }
+
+  async incoming(options: api.ReceiveOptions): Promise<api.Incoming<api.Received>> {
+    const { metadataStore } = this.#parts;
+    const user = this.#use((await rowAt(metadataStore, options.path))?.ino ?? 0, options.path);
+    const host = {
+      publish: (publication: Publication, begin: () => Promise<void>) => this.#publish(publication, begin),
+      release: () => void this.#users.delete(user),
+    };
+    try {
+      await this.#finishAt(user.directory);
+      const receiver = await Receiver.open(this.#parts, options, await metadataStore.inode(user.directory), host);
+      user.directory = receiver.directory;
+      return receiver;
+    } catch (error) {
+      host.release();
+      throw error;
+    }
+  }
+
+  #use(directory: Ino, path: readonly string[]): { directory: Ino } {
+    const { checkWritable, checkRunning, metadataStore } = this.#parts;
+    checkWritable();
+    checkRunning();
+    // A directory that has just been made may belong to a receiver that has not learnt its number yet.
+    const isNew = metadataStore.mirrors.get(directory)?.receipt?.madeDirectory === true;
+    if (directory !== 0 && [...this.#users].some((other) => other.directory === directory || (other.directory === 0 && isNew)))
+      refuse('EBUSY', `${pathText(path)} is receiving another transfer`);
+    if (this.#users.size >= RECEIVERS_MAX) refuse('EBUSY', `the pool is receiving ${RECEIVERS_MAX} transfers already`, 'Try again later.');
+    const user = { directory };
+    this.#users.add(user);
+    return user;
+  }
+
+  #publish(publication: Publication, begin: () => Promise<void>): Promise<void> {
+    const published = this.#publishing.enqueue(async () => {
+      await this.#finishOthers();
+      this.#parts.checkRunning();
+      await begin().catch(async (error: unknown) => {
+        // The commit may have succeeded without becoming durable.
+        this.#applying.wake(APPLY_RETRY_MS);
+        throw error;
+      });
+      await this.#run(publication);
+    });
+    this.#parts.tasks.track(published);
+    return published;
+  }
+
+  async #run(publication: Publication): Promise<void> {
+    try {
+      await publication.run();
+      this.#applying.retry();
+    } catch (thrown) {
+      const { code, message } = asOperatingError(thrown);
+      this.#applying.fail(thrown);
+      throw new OperatingError(code, `the received changes cannot be applied now: ${message}`, {
+        hint: 'The mirror shows its old state, and the pool applies them as soon as it can. To discard them, run "ostraka receive POOL --into DIR --abort".',
+      });
+    }
+  }
+
+  /** Completes the publications that a failure or an earlier daemon has left. The caller holds `#publishing`. */
+  async #finishOthers(): Promise<void> {
+    const { metadataStore, checkRunning } = this.#parts;
+    for (const { directory } of metadataStore.mirrors.all().filter(isUnfinished)) {
+      checkRunning();
+      await this.#run(new Publication(this.#parts, directory));
+    }
+  }
+
+  async #finishAt(directory: Ino): Promise<void> {
+    const row = this.#parts.metadataStore.mirrors.get(directory);
+    if (row !== undefined && isUnfinished(row)) await this.#publishing.enqueue(() => this.#finishOthers());
+  }
+
+  resume(): void {
+    if (!this.#parts.stopped()) for (const task of [this.#discarding, this.#applying]) task.start();
+  }
+
+  /** Frees what interrupted restores have received for directories that are gone. */
+  async #discardAbandoned(): Promise<void> {
+    const { metadataStore, isInUse } = this.#parts;
+    const { interrupted } = metadataStore.mirrors;
+    for (const directory of interrupted.keys()) {
+      if (this.#discarding.stopped) return;
+      const row = await metadataStore.exclusively(async () => metadataStore.inode(directory));
+      if ((row?.links ?? 0) === 0 && interrupted.has(directory) && !isInUse(directory)) await discardReceipt(this.#parts, directory, false);
+    }
+  }
+
+  async pause(): Promise<void> {
+    await Promise.all([this.#applying.stop(), this.#discarding.stop(), this.#publishing.idle()]);
+  }
+
+  async #described(row: MirrorRow): Promise<api.Mirror> {
+    const { metadataStore, clock } = this.#parts;
+    const paths = new StatePaths(new SavedState(metadataStore.index, Infinity, clock), clock);
+    const name = row.directory === ROOT_INO ? undefined : await paths.directory(row.directory);
+    return {
+      ...row,
+      path: (name && (await paths.pathOf(name))) ?? [],
+      failure: isUnfinished(row) ? this.#applying.failure?.message : undefined,
+    };
+  }
+
+  all(): Promise<api.Mirror[]> {
+    return Promise.all(this.#parts.metadataStore.mirrors.allStored().map((row) => this.#described(row)));
+  }
+
+  async at(path: readonly string[]): Promise<api.Mirror | undefined> {
+    const { metadataStore } = this.#parts;
+    const row = metadataStore.mirrors.stored((await rowAt(metadataStore, path))?.ino ?? 0);
+    return row && this.#described(row);
+  }
+
+  async states(pool: Uuid, path: readonly string[]): Promise<api.KeptState[]> {
+    const { metadataStore } = this.#parts;
+    const row = await rowAt(metadataStore, path);
+    return row === undefined || !isDirectory(row.mode) ? [] : keptStates(metadataStore, pool, row.ino);
+  }
+
+  /** Runs a command on a mirror that no receiver uses. Returns false if the path is no mirror. */
+  async #command(path: readonly string[], run: (directory: Ino) => Promise<boolean>): Promise<boolean> {
+    const { metadataStore, changes } = this.#parts;
+    const directory = (await rowAt(metadataStore, path))?.ino ?? refuse('ENOENT', `${pathText(path)} does not exist`);
+    if (metadataStore.mirrors.stored(directory) === undefined) return false;
+    const user = this.#use(directory, path);
+    try {
+      const result = await run(directory);
+      await changes.settled();
+      return result;
+    } finally {
+      this.#users.delete(user);
+    }
+  }
+
+  async promote(path: readonly string[]): Promise<string[]> {
+    let held: string[] = [];
+    const parts = this.#parts;
+    const { metadataStore, changes } = parts;
+    const wasMirror = await this.#command(path, async (directory) => {
+      await this.#finishAt(directory);
+      if (metadataStore.mirrors.stored(directory)?.receipt !== undefined) await discardReceipt(parts, directory, false);
+      if (metadataStore.mirrors.get(directory) !== undefined) held = await holdLifecycles(parts, directory);
+      await changes.run(async (change) => {
+        asReceiver(change);
+        putMirror(change, metadataStore, directory, undefined);
+      });
+      return true;
+    });
+    if (!wasMirror) refuse('EINVAL', `${pathText(path)} is not a mirror`, 'Run "ostraka backup list" to see the mirrors.');
+    return held;
+  }
+
+  abort(path: readonly string[]): Promise<boolean> {
+    const parts = this.#parts;
+    return this.#command(path, (directory) =>
+      this.#publishing.enqueue(async () => {
+        const phase = parts.metadataStore.mirrors.stored(directory)?.receipt?.phase;
+        const publication = new Publication(parts, directory);
+        if (phase === 'applying') await publication.reject(new OperatingError('ECANCELED', 'the operator has discarded the transfer'));
+        if (phase !== undefined) await (phase === 'staging' ? discardReceipt(parts, directory, false) : this.#run(publication));
+        return phase !== undefined;
+      }),
+    );
+  }
+}

@@ -1,0 +1,308 @@
+/** The receiving end of one transfer. It makes the directory a mirror, spools the changes, and hands them over for publication. */
+import { must } from '../../../base/assert.js';
+import { asOperatingError, ignoreFailure, isErrno, refuse } from '../../../base/errors.js';
+import type { OptionalFeature } from '../../../data/disk/identity/features.js';
+import { INODE_LOCK_FLAGS, INODE_ORDINARY_PATH, INODE_SOFT_RETENTION, type InodeRow, ROOT_INO } from '../../../metadata/index/schema/inode-row.js';
+import type { Receipt } from '../../../metadata/index/schema/mirror-rows.js';
+import type { ChangeRecord } from '../../namespace/api/change-codec.js';
+import type { Ino } from '../../namespace/api/namespace.js';
+import type { Incoming, Received, ReceiveOptions } from '../../namespace/api/mirrors.js';
+import type { Snapshot } from '../../namespace/api/snapshots.js';
+import { type Change, isSamePosition, type Position, START } from '../../namespace/api/tree-changes.js';
+import { MIRRORS_MAX, SNAPSHOTS_FOR_OWN_USE } from '../limits.js';
+import { SNAPSHOTS_MAX } from '../../namespace/limits.js';
+import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
+import { checkName } from '../../namespace/tree/directories.js';
+import { makeDirectory } from '../../namespace/tree/entries.js';
+import { type Admission, admit, checkPlace, checkUnchanged } from './admission.js';
+import { discardReceipt } from './discarding.js';
+import { newCursor, Publication } from './publication.js';
+import { asReceiver, changeReceipt, putMirror, type ReceiverParts, receivingAt } from './receipts.js';
+import { newSpoolFile, readRecords, spoolRow, SpoolWriter } from './spool.js';
+import { storePlan } from './stored-plan.js';
+import { pathText, rowAt } from './tree-states.js';
+
+/** The rows of a file take about this many times the bytes of its records, on each voter's disk. */
+const ROW_BYTES_PER_RECORD_BYTE = 8;
+
+export interface ReceiverHost {
+  /** Runs `begin` once no other mirror changes, and then the publication. */
+  publish(publication: Publication, begin: () => Promise<void>): Promise<void>;
+  /** Is called when the receiver is closed. */
+  release(): void;
+}
+
+/** Returns the features of a pool that a change needs, beyond `s3`, which the ETag of any file needs. */
+function featuresOf(change: Change): OptionalFeature[] {
+  if (change.kind === 'lost') return ['lost-data'];
+  const bucket = change.kind === 'bucket' ? change.bucket : undefined;
+  const { flags = 0, lockedUntilMs = 0, version = 0 } = 'attributes' in change ? change.attributes : {};
+  const locks = bucket?.objectLock === true || (flags & INODE_LOCK_FLAGS) !== 0 || lockedUntilMs !== 0;
+  const versions = bucket?.versioning !== undefined || (flags & (INODE_SOFT_RETENTION | INODE_ORDINARY_PATH)) !== 0 || version !== 0;
+  return [...(locks ? ['locks' as const] : []), ...(versions ? ['versions' as const] : [])];
+}
+
+function addedInodes(change: Change | ChangeRecord): number {
+  if (change.kind === 'node') return change.base === change.id ? 0 : 1;
+  return change.kind === 'unlink' && change.isGone ? -1 : 0;
+}
+
+function checkSnapshotRoom({ snapshots }: ReceiverParts): void {
+  if (snapshots.all().length >= SNAPSHOTS_MAX - SNAPSHOTS_FOR_OWN_USE)
+    refuse('ENOSPC', `the pool has ${snapshots.all().length} snapshots, and receives no more`, 'Delete some snapshots.');
+}
+
+/** Returns the directory after it has made the missing ones on its path. */
+async function directoryFor(
+  change: MetadataTransaction,
+  parts: ReceiverParts,
+  path: readonly string[],
+): Promise<{ top: InodeRow; isMade: boolean }> {
+  let [top, depth] = [must(await change.inode(ROOT_INO), 'the root'), 0];
+  for (let entry; depth < path.length && (entry = await change.dirent(top.ino, path[depth] ?? '')) !== undefined; depth++)
+    top = (await change.inode(entry.ino)) ?? refuse('EIO', `inode ${entry.ino} is missing`);
+  await checkPlace(parts.metadataStore, pathText(path), top, depth === path.length);
+  for (const name of path.slice(depth)) {
+    checkName(name);
+    top = await makeDirectory(change, { parent: top.ino, name }, top, parts.clock.now());
+  }
+  return { top, isMade: depth < path.length };
+}
+
+/** Returns true if the directory has an interrupted transfer that the sender continues. @throws OperatingError ESTALE */
+function resumes({ metadataStore }: ReceiverParts, { transfer, from, path }: ReceiveOptions, receipt: Receipt | undefined): boolean {
+  const isSame = receipt?.transfer.target.id === transfer.target.id && receipt.transfer.base?.id === transfer.base?.id;
+  // A recovered index may refer to a spool that was freed since (I14).
+  const position =
+    isSame && receipt.transfer.source === transfer.source && receipt.recovery === metadataStore.changesMin ? receipt.position : undefined;
+  if (from === 'any' || isSamePosition(from, position ?? START)) return position !== undefined;
+  if (isSamePosition(from, START)) return false;
+  const why = position === undefined ? 'has no interrupted transfer of that snapshot' : 'has stopped at another point';
+  return refuse('ESTALE', `the stream resumes a transfer, but ${pathText(path)} ${why}`, 'Send the whole stream.');
+}
+
+/** A commit may have succeeded without becoming durable, and no receiver then exists to make the directory writable again. */
+function interrupting({ metadataStore }: ReceiverParts, directory: () => Ino): (error: unknown) => never {
+  return (error) => {
+    metadataStore.mirrors.interrupt(directory());
+    throw error;
+  };
+}
+
+/** The directory of an interrupted restore becomes read-only again, and may have changed until then. */
+async function reopenReceipt({ metadataStore, changes }: ReceiverParts, options: ReceiveOptions, directory: Ino): Promise<Ino> {
+  const promotes = options.promote === true;
+  if (promotes || metadataStore.mirrors.interrupted.has(directory))
+    await changes.run(async (change) => {
+      const [top, shown] = [await rowAt(metadataStore, options.path), pathText(options.path)];
+      const row = metadataStore.mirrors.stored(directory);
+      if (top?.ino !== directory || row?.receipt === undefined) refuse('EBUSY', `${shown} has just changed`);
+      await checkPlace(metadataStore, shown, top, true);
+      putMirror(change, metadataStore, directory, { ...row, adopted: row.adopted || top.size > 0, receipt: { ...row.receipt, promotes } });
+    });
+  return directory;
+}
+
+/** Takes over what an interrupted restore of the same state has received, if its own directory has got other files since. */
+async function takeSpool(
+  change: MetadataTransaction,
+  parts: ReceiverParts,
+  options: ReceiveOptions,
+  top: InodeRow,
+): Promise<Pick<Receipt, 'records' | 'data' | 'position'> | undefined> {
+  if (options.promote !== true || options.from !== 'any') return undefined;
+  for (const { directory, receipt } of change.mirrors.interrupted.values()) {
+    if (receipt === undefined || !resumes(parts, options, receipt) || parts.isInUse(directory)) continue;
+    const { records, data, position } = receipt;
+    const [old, spool] = [await change.inode(directory), await change.inode(data)];
+    if ((old?.size ?? 0) === 0 || spool === undefined || change.quotas.effective(spool.quota) !== change.quotas.effective(top.quota))
+      continue;
+    putMirror(change, parts.metadataStore, directory, undefined);
+    return { records, data, position };
+  }
+  return undefined;
+}
+
+/** Gives the directory a receipt, unless it continues the one that it has. */
+async function openReceipt(parts: ReceiverParts, options: ReceiveOptions, found: InodeRow | undefined): Promise<Ino> {
+  const { metadataStore, changes, writeBack } = parts;
+  const old = found && metadataStore.mirrors.stored(found.ino)?.receipt;
+  if (resumes(parts, options, old) && found !== undefined)
+    return reopenReceipt(parts, options, found.ino).catch(interrupting(parts, () => found.ino));
+  if (found !== undefined && old !== undefined) await discardReceipt(parts, found.ino, false);
+  await writeBack.room();
+  let directory = 0;
+  await changes
+    .first('replicas', async (change) => {
+      const { top, isMade } = await directoryFor(change, parts, options.path);
+      const mirror = metadataStore.mirrors.stored(top.ino);
+      if (mirror?.receipt !== undefined || (!isMade && top.ino !== found?.ino))
+        refuse('EBUSY', `${pathText(options.path)} has just changed`);
+      if (mirror === undefined && metadataStore.mirrors.allStored().length >= MIRRORS_MAX)
+        refuse('ENOSPC', `a pool has at most ${MIRRORS_MAX} mirrors`);
+      const spool = (await takeSpool(change, parts, options, top)) ?? {
+        records: newSpoolFile(change, top),
+        data: newSpoolFile(change, top),
+        position: START,
+      };
+      const start = { recovery: metadataStore.changesMin, promotes: options.promote === true, before: 0, madeDirectory: isMade };
+      const receipt = { transfer: options.transfer, phase: 'staging', ...spool, ...start } as const;
+      const adopted = top.size > 0 || options.transfer.base !== undefined;
+      putMirror(change, metadataStore, top.ino, { directory: top.ino, adopted, ...mirror, receipt });
+      directory = top.ino;
+    })
+    .catch(interrupting(parts, () => directory));
+  return directory;
+}
+
+export class Receiver implements Incoming<Received> {
+  readonly position: Position;
+  readonly takesShares = true;
+  readonly #spool: SpoolWriter;
+  /** The inodes that the changes so far add, less those that they remove. */
+  #inodes = 0;
+  #isClosed = false;
+  #restores: Receipt['restores'];
+
+  private constructor(
+    private readonly parts: ReceiverParts,
+    private readonly options: ReceiveOptions,
+    readonly directory: Ino,
+    private readonly host: ReceiverHost,
+  ) {
+    this.#spool = new SpoolWriter(parts, directory);
+    this.position = this.#spool.position;
+  }
+
+  /** @param found the directory, if it exists */
+  static async open(parts: ReceiverParts, options: ReceiveOptions, found: InodeRow | undefined, host: ReceiverHost): Promise<Receiver> {
+    const { metadataStore } = parts;
+    const shown = pathText(options.path);
+    checkSnapshotRoom(parts);
+    if (found !== undefined) await metadataStore.exclusively(() => checkPlace(metadataStore, shown, found, true));
+    const { base, discards } = await admit(metadataStore, options, found);
+    // A mirror would refuse the writes that are still in memory.
+    if (found !== undefined && found.size > 0 && metadataStore.mirrors.get(found.ino) === undefined)
+      await parts.snapshots.commitOpenFiles();
+    // The check is repeated at the end, but a refusal should not wait for the whole stream.
+    if (found !== undefined && base !== undefined && !discards) await checkUnchanged(parts, shown, found.ino, base);
+    const receiver = new Receiver(parts, options, await openReceipt(parts, options, found), host);
+    await receiver.#countSpooled().catch(async (error: unknown) => {
+      await receiver.close();
+      throw error;
+    });
+    return receiver;
+  }
+
+  /** A resumed transfer counts the inodes of its earlier attempts too, if a quota limits them. */
+  async #countSpooled(): Promise<void> {
+    const { metadataStore, clock, checkRunning } = this.parts;
+    const file = await spoolRow(metadataStore, receivingAt(metadataStore, this.directory).receipt.records);
+    if (metadataStore.quotas.room(file.quota).inodes === Infinity) return;
+    for (let at = 0; at < file.size; await clock.yield()) {
+      checkRunning();
+      for (const { record, bytes } of await readRecords(this.parts, file, at)) {
+        this.#inodes += addedInodes(record);
+        at += bytes;
+      }
+    }
+  }
+
+  async #checkInodes(): Promise<void> {
+    const { metadataStore } = this.parts;
+    const { quota } = await spoolRow(metadataStore, receivingAt(metadataStore, this.directory).receipt.data);
+    const refusal = metadataStore.quotas.refusal(quota, 0, this.#inodes);
+    if (refusal !== undefined) throw refusal;
+  }
+
+  /** Names the directory in the error of a quota. Nobody can delete files in a mirror, as that error would advise. */
+  #explain = (thrown: unknown): never => {
+    if (!isErrno(thrown, 'EDQUOT')) throw thrown;
+    const message = `the transfer does not fit into ${pathText(this.options.path)}: ${asOperatingError(thrown).message}`;
+    return refuse('EDQUOT', message, 'Raise the limit in the receiving pool with "ostraka quota set".');
+  };
+
+  add(changes: readonly Change[]): Promise<void> {
+    return this.#add(changes).catch(this.#explain);
+  }
+
+  async #add(changes: readonly Change[]): Promise<void> {
+    const { metadataStore, checkRunning } = this.parts;
+    checkRunning();
+    for (const change of changes) {
+      for (const feature of featuresOf(change)) if (!metadataStore.features.has(feature)) await this.#gain(feature);
+      this.#inodes += addedInodes(change);
+      await this.#spool.add(change);
+    }
+    await this.#checkInodes();
+  }
+
+  #gain(feature: OptionalFeature): Promise<void> {
+    return this.parts.changes.first(feature, async () => undefined);
+  }
+
+  async finish(onProgress?: (fraction: number) => void): Promise<Received> {
+    await this.#spool
+      .end()
+      .then(() => this.#checkInodes())
+      .catch(this.#explain);
+    const plan = await this.options.plan?.();
+    if (plan !== undefined) await storePlan(this.parts, receivingAt(this.parts.metadataStore, this.directory).receipt.records, plan);
+    this.#restores = plan && (plan.isCopy ? 'copy' : 'all');
+    const publication = Object.assign(new Publication(this.parts, this.directory), { onProgress });
+    await this.host.publish(publication, () => this.#begin());
+    if (publication.refusal !== undefined) throw publication.refusal;
+    return { snapshot: must(publication.published, 'a transfer is published or refused'), notes: [...publication.notes] };
+  }
+
+  /** Makes readers see a snapshot of the present state, so that the live rows may change. */
+  async #begin(): Promise<void> {
+    const { parts, options, directory } = this;
+    const { metadataStore, snapshots, writeBack } = parts;
+    const { holds, adopted, receipt } = receivingAt(metadataStore, directory);
+    checkSnapshotRoom(parts);
+    await writeBack.room(ROW_BYTES_PER_RECORD_BYTE * (await spoolRow(metadataStore, receipt.records)).size);
+    if (!metadataStore.features.has('s3')) await this.#gain('s3');
+    const admission = await admit(metadataStore, options, await metadataStore.inode(directory));
+    const { base, discards } = admission;
+    if (base !== undefined && !discards) await checkUnchanged(parts, pathText(options.path), directory, base);
+    const same = adopted ? (discards ? undefined : base?.id) : holds?.snapshot;
+    const last = (): Snapshot | undefined => snapshots.all().find(({ id }) => id === same);
+    if (last() === undefined)
+      await snapshots.createForMirror(discards ? 'before-receive' : 'receiving', (change, before) =>
+        this.#start(change, admission, before, discards),
+      );
+    else
+      await parts.changes.run(async (change) =>
+        this.#start(change, admission, last() ?? refuse('EBUSY', 'a snapshot has just been deleted'), true),
+      );
+  }
+
+  #start(change: MetadataTransaction, { base, discards }: Admission, before: Snapshot, keepsBefore: boolean): void {
+    const { transfer, promote = false } = this.options;
+    asReceiver(change);
+    changeReceipt(change, this.parts.metadataStore, this.directory, {
+      phase: 'applying',
+      before: before.id,
+      keepsBefore,
+      reverts: discards ? base?.id : undefined,
+      promotes: promote,
+      restores: this.#restores,
+      cursor: newCursor(discards || transfer.base === undefined ? 'clear' : 'records'),
+    });
+  }
+
+  async close(): Promise<void> {
+    if (this.#isClosed) return;
+    this.#isClosed = true;
+    const { metadataStore, changes } = this.parts;
+    await this.#spool.close();
+    // A transfer that has brought nothing leaves nothing.
+    const receipt = metadataStore.mirrors.get(this.directory)?.receipt;
+    if (receipt?.phase === 'staging' && isSamePosition(receipt.position, START))
+      await discardReceipt(this.parts, this.directory, false).catch(ignoreFailure);
+    metadataStore.mirrors.interrupt(this.directory);
+    await changes.settled().catch(ignoreFailure);
+    this.host.release();
+  }
+}

@@ -1,0 +1,181 @@
+/** One directory's tree in a snapshot. It lists the links in that tree, and tells whether an inode belongs to it. */
+import { LRUCache } from 'lru-cache';
+import type { Clock, Time } from '../../../base/async/clock.js';
+import { refuse } from '../../../base/errors.js';
+import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
+import type { Row } from '../../../metadata/index/api/index-store.js';
+import { pages } from '../../../metadata/index/kv/pages.js';
+import type { BucketRow } from '../../../metadata/index/schema/bucket-rows.js';
+import { decodeDirent, decodeOrder } from '../../../metadata/index/schema/dirent-row.js';
+import { hasName, type InodeRow, ROOT_INO } from '../../../metadata/index/schema/inode-row.js';
+import { tableRows } from '../../../metadata/index/schema/table-rows.js';
+import { orderRange, TABLES } from '../../../metadata/index/schema/tables.js';
+import { bucketVersionRange, decodeVersion, decodeVersionLink, versionLinkKey, type VersionRow } from '../../../metadata/index/schema/version-rows.js';
+import { withAclId } from '../../namespace/api/access-settings.js';
+import { isDirectory, S_IFDIR, S_IFREG } from '../../namespace/api/modes.js';
+import type { Ino } from '../../namespace/api/namespace.js';
+import type { Snapshot } from '../../namespace/api/snapshots.js';
+import type { NamePlace, Place, TreePath, VersionPlace } from '../../namespace/api/tree-changes.js';
+import { DIRECTORY_DEPTH_MAX } from '../../namespace/limits.js';
+import { PATH_DIRECTORIES_MAX } from '../limits.js';
+import { olderVersion } from '../../objects/history.js';
+import { SavedState, type Source } from '../snapshots/saved-state.js';
+import { nameInKey, StatePaths } from '../snapshots/state-paths.js';
+import { nameOf } from '../../namespace/transactions/entry-names.js';
+import { IdSet } from '../../../base/data/id-set.js';
+
+/** The links that are visited between two yields. Each takes about ten reads. */
+const YIELD_LINKS = 64;
+
+/** A name, an older version or a delete marker. A marker has the inode 0, and a time. */
+export interface Link {
+  readonly place: NamePlace | VersionPlace;
+  readonly ino: Ino;
+  readonly type: number;
+  readonly deleted?: Time | undefined;
+}
+
+export const directoryOf = (place: NamePlace | VersionPlace): Ino => (place.kind === 'name' ? place.parent : place.bucket);
+
+function linkOfVersion({ bucket, key, version, order, ino, deleted }: VersionRow): Link {
+  return { place: { kind: 'version', bucket, key, version, order }, ino, type: S_IFREG, deleted };
+}
+
+/** Decodes a row of the table of names or of versions. */
+export function linkOfRow(row: Row): Link {
+  if (row.key[0] === TABLES.version) return linkOfVersion(decodeVersion(row));
+  return { place: { kind: 'name', ...nameInKey(row.key) }, ...decodeDirent(row.value) };
+}
+
+/** Returns 0 if the tree has no such file. */
+export async function inodeAt(state: SavedState, top: Ino, { path, version }: TreePath): Promise<Ino> {
+  let ino = top;
+  for (const name of path) ino &&= (await state.dirent(ino, name))?.ino ?? 0;
+  if (version !== undefined) ino &&= (await olderVersion(state, ino, version.key, version.id))?.ino ?? 0;
+  return ino;
+}
+
+export class SavedTree {
+  readonly state: SavedState;
+  /** The buckets of the whole pool, by their directories. */
+  readonly buckets = new Map<Ino, BucketRow>();
+  readonly #paths: StatePaths;
+  readonly #isInside = new LRUCache<Ino, boolean>({ max: PATH_DIRECTORIES_MAX });
+  /** All inodes of the tree. They are collected only for a file whose row does not tell where its names are. */
+  #members: IdSet | undefined;
+  #steps = 0;
+
+  private constructor(
+    source: Source,
+    private readonly clock: Pick<Clock, 'yield'>,
+    snapshot: Pick<Snapshot, 'id' | 'full'>,
+    readonly top: Ino,
+  ) {
+    this.state = new SavedState(source, snapshot.id, clock, snapshot.full);
+    this.#paths = new StatePaths(this.state, clock);
+  }
+
+  /** @param snapshot the id Infinity selects the live rows, of a tree that does not change meanwhile */
+  static async open(source: Source, clock: Pick<Clock, 'yield'>, snapshot: Pick<Snapshot, 'id' | 'full'>, top: Ino): Promise<SavedTree> {
+    const tree = new SavedTree(source, clock, snapshot, top);
+    for await (const bucket of tableRows(tree.state, 'bucket', clock)) tree.buckets.set(bucket.directory, withAclId(bucket));
+    return tree;
+  }
+
+  /** Lets other work run now and then. */
+  pause(): Promise<void> | undefined {
+    return ++this.#steps % YIELD_LINKS === 0 ? this.clock.yield() : undefined;
+  }
+
+  async row(ino: Ino): Promise<InodeRow> {
+    return (await this.state.linkedInode(ino)) ?? refuse('EIO', `inode ${ino} is missing`, 'Run "ostraka check" on the pool.');
+  }
+
+  /** Visits the entries of a directory in the order of their creation, and then its versions. */
+  async eachLink(directory: Ino, visit: (link: Link) => Promise<void>): Promise<void> {
+    for await (const rows of pages(this.state, orderRange(directory, 0, CHANGE_STEP_ROWS)))
+      for (const { value } of rows) {
+        const { name, ino, type } = decodeOrder(value);
+        await visit({ place: { kind: 'name', parent: directory, name }, ino, type });
+        await this.pause();
+      }
+    if (this.buckets.get(directory)?.versioning === undefined) return;
+    for await (const rows of pages(this.state, bucketVersionRange(directory, CHANGE_STEP_ROWS), this.clock))
+      for (const row of rows) {
+        await visit(linkOfRow(row));
+        await this.pause();
+      }
+  }
+
+  /** Visits every link of the tree. */
+  async walk(visit: (link: Link) => Promise<void> | void, directory = this.top): Promise<void> {
+    await this.eachLink(directory, async (link) => {
+      await visit(link);
+      if (link.type === S_IFDIR) await this.walk(visit, link.ino);
+    });
+  }
+
+  /** Returns true if the directory exists, and is the top or lies below it. */
+  async contains(directory: Ino): Promise<boolean> {
+    const climbed: Ino[] = [];
+    let isInside = directory === this.top || this.#isInside.get(directory);
+    for (let at = directory; isInside === undefined;) {
+      climbed.push(at);
+      const row = at === ROOT_INO || climbed.length > DIRECTORY_DEPTH_MAX ? undefined : await this.state.inode(at);
+      at = row?.parent ?? 0;
+      isInside = row !== undefined && (at === this.top || this.#isInside.get(at));
+    }
+    for (const ino of climbed.reverse()) this.#isInside.set(ino, isInside);
+    return isInside;
+  }
+
+  /** Returns the row of an inode that has a link in the tree. */
+  async member(ino: Ino): Promise<InodeRow | undefined> {
+    const row = await this.state.linkedInode(ino);
+    return row !== undefined && (await this.has(row)) ? row : undefined;
+  }
+
+  /** Returns true if an inode of the snapshot has a link in the tree. */
+  async has(row: InodeRow): Promise<boolean> {
+    if (this.top === ROOT_INO) return true;
+    if (isDirectory(row.mode)) return this.contains(row.ino);
+    const place = await this.#knownPlace(row);
+    if (place !== undefined && (await this.contains(directoryOf(place)))) return true;
+    if (place !== undefined && row.links === 1) return false;
+    if (this.#members === undefined) {
+      const members = new IdSet();
+      await this.walk(({ ino }) => members.add(ino));
+      this.#members = members;
+    }
+    return this.#members.has(row.ino);
+  }
+
+  /** Returns one link that a member has in the tree, or undefined if only a walk can find one. */
+  async placeOf(row: InodeRow): Promise<NamePlace | VersionPlace | undefined> {
+    const place = await this.#knownPlace(row);
+    return place !== undefined && (await this.contains(directoryOf(place))) ? place : undefined;
+  }
+
+  async placeOfDirectory(ino: Ino): Promise<Place> {
+    if (ino === this.top) return { kind: 'top' };
+    const name = await this.#paths.directory(ino);
+    return { kind: 'name', ...(name ?? refuse('EIO', `directory ${ino} has no name`, 'Run "ostraka check" on the pool.')) };
+  }
+
+  async pathOf(place: NamePlace | VersionPlace): Promise<TreePath> {
+    const path = place.kind === 'name' ? [place.name] : [];
+    for (let at = await this.placeOfDirectory(directoryOf(place)); at.kind === 'name'; at = await this.placeOfDirectory(at.parent))
+      path.unshift(at.name);
+    return { path, ...(place.kind === 'version' && { version: { key: place.key, id: place.version } }) };
+  }
+
+  async #knownPlace(row: InodeRow): Promise<NamePlace | VersionPlace | undefined> {
+    if (hasName(row)) {
+      const name = await nameOf(this.state, row);
+      return name === undefined ? undefined : { kind: 'name', parent: row.parent, name };
+    }
+    const key = versionLinkKey(row.ino);
+    const value = await this.state.get(key);
+    return value && linkOfVersion(decodeVersionLink({ key, value })).place;
+  }
+}

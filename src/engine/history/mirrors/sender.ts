@@ -1,0 +1,235 @@
+/** The sending end of a transfer. It reads snapshots, or present files that do not change, so it needs no lock for long and writes nothing. */
+import type { Clock } from '../../../base/async/clock.js';
+import { asOperatingError, crashOnBug, isErrno, refuse } from '../../../base/errors.js';
+import { GIVEN_UP } from '../../../metadata/index/schema/extent-row.js';
+import type { Transfer } from '../../../metadata/index/schema/mirror-rows.js';
+import { FILE_RANGE_BYTES_MAX, type FileRange, type MissingFile, MissingList, NO_FILES } from '../../namespace/api/missing-files.js';
+import { fileType, isDirectory } from '../../namespace/api/modes.js';
+import { isPresent } from '../../namespace/api/present-files.js';
+import type { PoolOutgoing, ReadRange, SendOptions } from '../../namespace/api/mirrors.js';
+import { type Change, type Position, Resumption } from '../../namespace/api/tree-changes.js';
+import type { Span } from '../../namespace/content/saved-ranges.js';
+import { SHARED_BYTES_MAX, SHARED_BYTES_MIN } from '../limits.js';
+import { SavedState } from '../snapshots/saved-state.js';
+import { checkLive } from '../snapshots/snapshot-tree.js';
+import { ancestry } from './admission.js';
+import { piecesFrom, type SavedFile } from './content-pieces.js';
+import { isUnreadable, readExtents, type ReadParts } from './extent-reads.js';
+import { missingAt, rangesByInode } from './missing-ranges.js';
+import { ReadAhead } from './read-ahead.js';
+import { type Link, SavedTree } from './saved-tree.js';
+import { SharedExtents } from './shared-extents.js';
+import { type ChangeSink, TreeDiff, TreeListing } from './tree-diff.js';
+import { pathText, rowAt, stateOf } from './tree-states.js';
+
+export interface SenderParts extends ReadParts {
+  readonly clock: Pick<Clock, 'yield'>;
+  readonly stopped: () => boolean;
+}
+
+/** The path of a transfer is for messages, and its schema bounds it. */
+const PATH_CHARS_MAX = 4096;
+
+export class Sender implements PoolOutgoing {
+  readonly missing = new MissingList();
+
+  /** @param only the one file that is sent, if the path names a file */
+  private constructor(
+    private readonly parts: SenderParts,
+    private readonly options: SendOptions,
+    readonly transfer: Transfer,
+    private readonly top: number,
+    private readonly only: Link | undefined,
+    private readonly changeCount: number,
+  ) {}
+
+  static async open(parts: SenderParts, options: SendOptions): Promise<Sender> {
+    const { metadataStore, clock } = parts;
+    const { pool, snapshot, since, path } = options;
+    const { changeCount } = metadataStore;
+    const shown = pathText(path);
+    const state = new SavedState(metadataStore.index, snapshot.id, clock);
+    const [row, parent] = [await rowAt(state, path), await rowAt(state, path.slice(0, -1))];
+    if (!isPresent(snapshot)) checkLive(metadataStore, snapshot);
+    if (row === undefined || parent === undefined) return refuse('ENOENT', `the snapshot "${snapshot.name}" has no ${shown}`);
+    const place = { kind: 'name', parent: parent.ino, name: path.at(-1) ?? '' } as const;
+    const only = isDirectory(row.mode) ? undefined : { place, ino: row.ino, type: fileType(row.mode) };
+    if (isPresent(snapshot)) await checkNoMixture(parts, only === undefined ? row.ino : parent.ino);
+    if (since !== undefined) {
+      if (only !== undefined) refuse('ENOTDIR', `${shown} is not a directory`, 'Only a directory can be sent incrementally.');
+      await checkBase(parts, options, since, row.ino);
+    }
+    const [base, target] = [
+      since && (await stateOf(metadataStore, pool, since, row.ino)),
+      await stateOf(metadataStore, pool, snapshot, row.ino),
+    ];
+    const transfer = { source: pool, path: shown.slice(0, PATH_CHARS_MAX), ...(base && { base }), target };
+    return new Sender(parts, options, transfer, only === undefined ? row.ino : parent.ino, only, changeCount);
+  }
+
+  async *changes(from?: Position, mayReuse = false, mayShare = false): AsyncGenerator<readonly Change[], void, undefined> {
+    const resumption = new Resumption(from);
+    let tree: SavedTree | undefined;
+    const onLost = async (place: Link['place'], range: Span): Promise<void> => {
+      this.#check();
+      tree ??= await SavedTree.open(this.parts.metadataStore.index, this.parts.clock, this.options.snapshot, this.top);
+      this.missing.add(await missingAt(tree, place, range));
+    };
+    const ahead = new ReadAhead(this.parts, resumption, mayReuse, onLost, mayShare ? await this.#sharing() : undefined);
+    for await (const changes of ahead.batches(() => this.#list(ahead))) {
+      this.#check();
+      yield changes;
+      // Shared ranges need no I/O, which would let other work run.
+      if (changes.at(-1)?.kind === 'share') await this.parts.clock.yield();
+    }
+    resumption.end();
+  }
+
+  async measure(signal: AbortSignal, from?: Position, mayShare = false): Promise<{ count: number; bytes: number }> {
+    const resumption = new Resumption(from);
+    const sharing = mayShare ? await this.#sharing(signal) : undefined;
+    const total = { count: 0, bytes: 0 };
+    await this.#list({
+      add: (change) => {
+        if (signal.aborted) refuse('ECANCELED', 'the transfer has ended');
+        resumption.needs(change);
+        total.count++;
+      },
+      content: async (file, base) => {
+        // An estimate is not worth reading the extents of each small file.
+        const exact = file.row.size < SHARED_BYTES_MAX ? undefined : sharing;
+        total.bytes += await this.#dataBytes(file, base, resumption.contentOffset, exact);
+      },
+    });
+    return total;
+  }
+
+  async sharesData(signal: AbortSignal): Promise<boolean> {
+    const sharing = await this.#sharing(signal);
+    await this.#list({
+      add: () => {
+        if (signal.aborted || sharing.hasFound) refuse('ECANCELED', 'the transfer has ended');
+      },
+      content: async (file, base) => {
+        if (file.row.size >= SHARED_BYTES_MIN) await this.#dataBytes(file, base, 0, sharing);
+      },
+    }).catch((thrown: unknown) => {
+      if (!sharing.hasFound || !isErrno(thrown, 'ECANCELED')) throw thrown;
+    });
+    return sharing.hasFound;
+  }
+
+  async #sharing(signal?: AbortSignal): Promise<SharedExtents> {
+    const { metadataStore, clock } = this.parts;
+    const { since, missing = NO_FILES } = this.options;
+    const tree = since && (await SavedTree.open(metadataStore.index, clock, since, this.top));
+    const base = tree && { tree, missing: await rangesByInode(tree, missing), list: (sink: ChangeSink) => this.#list(sink) };
+    return new SharedExtents(metadataStore, base, async () => {
+      if (signal?.aborted === true) refuse('ECANCELED', 'the transfer has ended');
+      this.#check();
+      await clock.yield();
+    });
+  }
+
+  async #dataBytes(file: SavedFile, base: SavedFile | undefined, start: number, sharing: SharedExtents | undefined): Promise<number> {
+    if (base === undefined && start === 0 && sharing === undefined) return file.row.allocatedBytes;
+    await sharing?.begin(file, base, start);
+    const { metadataStore, clock } = this.parts;
+    let bytes = 0;
+    for (let at = start; at < file.row.size;) {
+      const { pieces, end } = await metadataStore.exclusively(() => piecesFrom(metadataStore.index, file, base, at));
+      for (const piece of pieces)
+        for (const part of piece.kind === 'blob' && sharing !== undefined ? await sharing.divide(file.row.ino, piece) : [piece])
+          if (part.kind === 'inline' || (part.kind === 'blob' && part.blob !== GIVEN_UP)) bytes += part.bytes;
+      if ((at = end) < file.row.size) await clock.yield();
+    }
+    return bytes;
+  }
+
+  /** What was read of a snapshot is valid if the snapshot still exists afterwards. */
+  #check(): void {
+    const { snapshot, since = snapshot } = this.options;
+    for (const each of [snapshot, since]) if (!isPresent(each)) checkLive(this.parts.metadataStore, each);
+    if (isPresent(snapshot) && this.parts.metadataStore.changeCount !== this.changeCount)
+      refuse(
+        'EAGAIN',
+        'the pool has changed while its present files were being sent',
+        'Try again, with a snapshot if the pool can take one.',
+      );
+    if (this.parts.stopped()) refuse('ECANCELED', 'the pool is closing');
+  }
+
+  async #list(sink: ChangeSink): Promise<void> {
+    const { metadataStore, clock } = this.parts;
+    const { index, classes } = metadataStore;
+    const { snapshot, since } = this.options;
+    const parts = { index, clock, classes };
+    try {
+      const after = await SavedTree.open(index, clock, snapshot, this.top);
+      if (since === undefined) await new TreeListing(parts, after, sink).whole(this.only);
+      else {
+        const before = await SavedTree.open(index, clock, since, this.top);
+        await new TreeDiff(parts, before, after, sink, await rangesByInode(before, this.options.missing ?? NO_FILES)).changes();
+      }
+    } catch (error) {
+      crashOnBug(error);
+      this.#check();
+      throw error;
+    }
+    this.#check();
+  }
+
+  async readFile(file: MissingFile): Promise<FileRange | undefined> {
+    const tree = await SavedTree.open(this.parts.metadataStore.index, this.parts.clock, this.options.snapshot, this.top);
+    for (const [ino, { start, end }] of await rangesByInode(tree, { files: [file], count: 1 })) {
+      const { size, mtime, ctime } = await tree.row(ino);
+      const data = start < end && end <= Math.min(size, start + FILE_RANGE_BYTES_MAX) && (await this.read(ino, start, end - start));
+      if (data) return { size, mtime, ctime, data };
+    }
+    return undefined;
+  }
+
+  readonly read: ReadRange = async (id, start, bytes) => {
+    const { parts, options } = this;
+    const state = new SavedState(parts.metadataStore.index, options.snapshot.id, parts.clock, options.snapshot.full);
+    const row = await state.linkedInode(id);
+    if (row === undefined) return undefined;
+    const data = await readExtents(parts, state, row, { start, end: start + bytes }).catch((thrown: unknown) => {
+      if (!isUnreadable(asOperatingError(thrown))) throw thrown;
+      return undefined;
+    });
+    this.#check();
+    return data?.length === bytes ? data : undefined;
+  };
+}
+
+/** The live rows of a mirror are a mixture of two states while it applies changes. */
+async function checkNoMixture({ metadataStore }: SenderParts, top: number): Promise<void> {
+  const changing = metadataStore.mirrors.changing?.directory;
+  if (changing === undefined) return;
+  if ((await ancestry(metadataStore, top)).includes(changing) || (await ancestry(metadataStore, changing)).includes(top))
+    refuse(
+      'EBUSY',
+      'a mirror in this tree has not finished applying a transfer',
+      'Send a snapshot of it, and the other directories with --path.',
+    );
+}
+
+async function checkBase(
+  { metadataStore, clock }: SenderParts,
+  { snapshot, path }: SendOptions,
+  since: SendOptions['snapshot'],
+  top: number,
+): Promise<void> {
+  const row = await new SavedState(metadataStore.index, since.id, clock).inode(top);
+  checkLive(metadataStore, since);
+  if (row === undefined)
+    refuse('ESTALE', `the directory that is ${pathText(path)} in "${snapshot.name}" is not in "${since.name}"`, 'Send the whole tree.');
+  const partial = [since, snapshot].find(({ full }) => !full);
+  if (partial !== undefined && metadataStore.countsChanges)
+    refuse(
+      'EINVAL',
+      `the snapshot "${partial.name}" is from a release whose snapshots hold no buckets or versions`,
+      'Send the whole tree.',
+    );
+}

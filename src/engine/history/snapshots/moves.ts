@@ -1,0 +1,73 @@
+/**
+ * Knows which files and directories have moved between two states of the tree, and so which directories of the earlier state live on in
+ * the later one. A move beyond DIFF_MOVES_MAX is not recorded, and then counts as a removal and an addition.
+ */
+import { LRUCache } from 'lru-cache';
+import { ROOT_INO, type InodeRow } from '../../../metadata/index/schema/inode-row.js';
+import { isDirectory } from '../../namespace/api/modes.js';
+import type { Ino } from '../../namespace/api/namespace.js';
+import { DIFF_MOVES_MAX, PATH_DIRECTORIES_MAX } from '../limits.js';
+import { nameOf } from '../../namespace/transactions/entry-names.js';
+import type { Entry, Name, StatePaths } from './state-paths.js';
+
+export interface Move {
+  readonly ino: Ino;
+  readonly type: number;
+  readonly from: Name;
+  readonly to: Name;
+}
+
+const isSameName = (a: Name, b: Name): boolean => a.parent === b.parent && a.name === b.name;
+
+export async function hintedName({ state }: StatePaths, row: InodeRow): Promise<Name | undefined> {
+  const name = await nameOf(state, row);
+  return name === undefined ? undefined : { parent: row.parent, name };
+}
+
+export class Moves {
+  /** An inode has at most one move. Its other names count as removed and added. */
+  readonly byInode = new Map<Ino, Move>();
+  readonly #survivors = new LRUCache<Ino, boolean>({ max: PATH_DIRECTORIES_MAX });
+
+  constructor(
+    readonly before: StatePaths,
+    readonly after: StatePaths,
+    private readonly movesMax = DIFF_MOVES_MAX,
+  ) {}
+
+  /** Examines an entry that the later state lacks. All such entries must be examined before the other methods are called. */
+  async examine(gone: Entry): Promise<void> {
+    const { before, after, byInode } = this;
+    const { ino, type, parent, name } = gone;
+    if (byInode.size >= this.movesMax || byInode.has(ino)) return;
+    const [old, now] = [await before.state.inode(ino), await after.state.inode(ino)];
+    const to = now && (await hintedName(after, now));
+    if (old === undefined || now === undefined || to === undefined) return;
+    if ((await before.state.dirent(to.parent, to.name))?.ino === ino) return;
+    // For a file with several names, only a move of the name in its row is recognised.
+    const from = isDirectory(old.mode) || (old.links === 1 && now.links === 1) ? gone : await hintedName(before, old);
+    if (from !== undefined && isSameName(from, gone)) byInode.set(ino, { ino, type, from: { parent, name }, to });
+  }
+
+  /** Returns the move that begins or ends at this entry. */
+  at(end: 'from' | 'to', entry: Name & { readonly ino: Ino }): Move | undefined {
+    const move = this.byInode.get(entry.ino);
+    return move !== undefined && isSameName(move[end], entry) ? move : undefined;
+  }
+
+  /** Returns true if a directory is in both states, so that a diff neither removes nor adds it. */
+  async survives(directory: Ino): Promise<boolean> {
+    const visited: Ino[] = [];
+    let survives: boolean | undefined;
+    for (let at = directory; survives === undefined;) {
+      survives = at === ROOT_INO || this.byInode.has(at) || this.#survivors.get(at);
+      if (survives !== undefined) break;
+      visited.push(at);
+      const [old, now] = [await this.before.directory(at), await this.after.directory(at)];
+      if (old === undefined || now === undefined || !isSameName(old, now) || visited.includes(old.parent)) survives = false;
+      else at = old.parent;
+    }
+    for (const ino of visited) this.#survivors.set(ino, survives);
+    return survives;
+  }
+}

@@ -1,0 +1,445 @@
+/**
+ * Copies a file or a tree from a snapshot into the live tree. This file walks the tree and gives the copies their names. The files named
+ * `restored-*.ts` decide their permissions, locks, quotas, classes, buckets and versions. A restore that was interrupted can be repeated.
+ */
+import { must } from '../../../base/assert.js';
+import type { Time } from '../../../base/async/clock.js';
+import { isErrno, OperatingError, refuse } from '../../../base/errors.js';
+import { withClass } from '../../../metadata/index/schema/class-rows.js';
+import { changedInode, INODE_HAD_NAMES, ROOT_INO, type InodeRow, hasName } from '../../../metadata/index/schema/inode-row.js';
+import { sameTime } from '../../namespace/api/file-clock.js';
+import { hasLock } from '../../namespace/api/locks.js';
+import { isDirectory, S_IFDIR } from '../../namespace/api/modes.js';
+import { CONTROL_NAME, type Ino } from '../../namespace/api/namespace.js';
+import { MirrorError } from '../../namespace/api/mirror-error.js';
+import { checkWritablePath } from '../../namespace/tree/mirror-directories.js';
+import { ACL_ENTRY, type Bucket } from '../../namespace/api/object-store.js';
+import type { RestoreOptions, RestoreProgress, Snapshot } from '../../namespace/api/snapshots.js';
+import { LINKS_MAX } from '../../namespace/limits.js';
+import { RESTORED_LINKS_MAX } from '../limits.js';
+import { fileOfDirectory } from '../../objects/history.js';
+import { keyAt, placeOf } from '../../objects/key-places.js';
+import { writeMetadata } from '../../objects/metadata.js';
+import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
+import { checkName, directory, target } from '../../namespace/tree/directories.js';
+import { addEntry, makeDirectory, publishFile } from '../../namespace/tree/entries.js';
+import { admitsEveryone, admitsOnly, madePrivate } from '../../namespace/tree/private-paths.js';
+import { hasChanged, haveOtherXattrs, isCopyOf, isSameObject } from './comparison.js';
+import { MovedKeys } from './moved-keys.js';
+import { RestoreRun, type Path, type RestoreParts } from './restore-run.js';
+import { ACCESS_XATTRS, isSameFile } from '../../namespace/tree/restored-access.js';
+import { RestoredBuckets, type BucketAbove } from './restored-buckets.js';
+import { moveKeyBack, placeOfKey, refuseMovedKey, type Place } from './restored-keys.js';
+import { RestoredSettings } from './restored-settings.js';
+import { RestoredVersions } from './restored-versions.js';
+import { SavedState } from './saved-state.js';
+import { StatePaths } from './state-paths.js';
+
+/** The copy of a file with several names, some of which may still follow. */
+interface Copy {
+  readonly ino: Ino;
+  left: number;
+  /** Locks the file, once it has all its names. */
+  readonly lock: (() => Promise<void>) | undefined;
+}
+
+export class Restore {
+  readonly #run: RestoreRun;
+  readonly #paths: StatePaths;
+  readonly #live: SavedState;
+  readonly #settings: RestoredSettings;
+  readonly #buckets: RestoredBuckets;
+  readonly #versions: RestoredVersions;
+  /** By the number of the original. */
+  readonly #copies = new Map<Ino, Copy>();
+
+  constructor(
+    private readonly parts: RestoreParts,
+    snapshot: Snapshot,
+    private readonly paths: { readonly from: Path; readonly to: Path },
+    options: RestoreOptions,
+  ) {
+    const run = (this.#run = new RestoreRun(parts, snapshot, options, paths.from.join('/') === paths.to.join('/')));
+    this.#paths = new StatePaths(run.state, parts.clock);
+    this.#live = new SavedState(parts.metadataStore.index, Infinity, parts.clock);
+    this.#settings = new RestoredSettings(run);
+    this.#buckets = new RestoredBuckets(run);
+    this.#versions = new RestoredVersions(run, this.#settings);
+  }
+
+  async run(): Promise<RestoreProgress> {
+    const { from, to } = this.paths;
+    const run = this.#run;
+    for (const name of [...from, ...to]) checkName(name);
+    if (to[0] === CONTROL_NAME && from[0] !== CONTROL_NAME) refuse('EINVAL', `nothing can be restored into /${CONTROL_NAME}`);
+    // The commit path would refuse the first name, but only after the attributes of some directories had changed.
+    if (this.parts.changes.isMountedExclusively === true)
+      throw new OperatingError('EBUSY', 'nothing can be restored while the pool is mounted with the fuse-native binding', {
+        hint: 'Unmount the pool and run the command again, or mount it with the default binding.',
+      });
+    await this.#settings.load();
+    await this.#buckets.load();
+    const sources = await this.#walk(from);
+    const source = must(sources.at(-1), 'a walk begins at the root');
+    if (await (run.inPlace ? this.#restoreMoved(sources, from) : this.#copyToMoved(sources))) return { ...run.progress };
+    await checkWritablePath(this.parts.metadataStore, to);
+    if (to.length === 0 && !isDirectory(source.mode)) refuse('ENOTDIR', "a file cannot replace the pool's root directory");
+    if (!run.snapshot.full && this.parts.metadataStore.features.has('s3'))
+      run.omit(
+        to,
+        'not-in-snapshot',
+        'an earlier release took the snapshot, so it holds no S3 checksums, parts, older versions or buckets',
+      );
+    const place = await this.#topPlace(sources);
+    await this.#restore(source, place);
+    if (place.bucket !== undefined) await this.#versions.restore(place.bucket, source, from, to);
+    for (const { lock } of this.#copies.values()) await lock?.();
+    await this.parts.changes.settled();
+    return { ...run.progress };
+  }
+
+  /** Returns the bucket that a path lay in, with the inodes from its directory down. @param rows the inodes at the end of the path */
+  #savedBucket(rows: readonly InodeRow[]): { saved: Bucket; within: readonly InodeRow[] } | undefined {
+    const at = rows.findIndex(({ ino }) => this.#buckets.savedAt(ino) !== undefined);
+    const saved = this.#buckets.savedAt(rows[at]?.ino ?? 0);
+    return saved && { saved, within: rows.slice(at) };
+  }
+
+  /** Returns false unless the files return into a bucket that has moved. */
+  async #restoreMoved(rows: readonly InodeRow[], path: Path): Promise<boolean> {
+    const [run, found] = [this.#run, this.#savedBucket(rows)];
+    const live = found && (await run.options.moved?.find(found.saved.name));
+    if (found === undefined || live === undefined) return false;
+    const { name, createdSeconds, owner } = found.saved;
+    if (!run.inPlace) {
+      // The other partitions write their keys into the same bucket.
+      if (this.parts.buckets.get(this.paths.to[0] ?? '') === undefined)
+        run.omit(path, 'part', `the bucket "${name}" is split or has moved, so this copy has only the keys that one partition had`);
+      return false;
+    }
+    // The restore of another partition may just have brought a deleted bucket back.
+    if (live.createdSeconds !== createdSeconds && live.owner !== owner)
+      refuse('EEXIST', `the name "${name}" now belongs to a bucket of another owner`, 'Restore the files into a new bucket with --to.');
+    await new MovedKeys(run, this.#paths, live, path.length - found.within.length + 1).restore(found.within, path);
+    return true;
+  }
+
+  /** Returns false unless the copy goes into a bucket that is split or in another partition. */
+  async #copyToMoved(rows: readonly InodeRow[]): Promise<boolean> {
+    const [run, { to }, found] = [this.#run, this.paths, this.#savedBucket(rows)];
+    const [name = ''] = to;
+    const live = name === '' ? undefined : await run.options.moved?.find(name);
+    const entry = live && (await this.parts.metadataStore.dirent(ROOT_INO, name));
+    if (live === undefined || (entry !== undefined && entry.ino !== this.parts.buckets.get(name)?.directory))
+      return this.#restoreMoved(rows, this.paths.from);
+    if (found === undefined)
+      refuse(
+        'EXDEV',
+        `the bucket "${name}" is split or in another partition, so it takes only the keys of a bucket`,
+        'Choose another directory.',
+      );
+    await new MovedKeys(run, this.#paths, live, 1).restore(found.within, to);
+    return true;
+  }
+
+  /** Returns the inodes on a path in the snapshot, beginning with the root. */
+  async #walk(path: Path): Promise<InodeRow[]> {
+    const rows = [await this.#source(ROOT_INO)];
+    for (const name of path) {
+      const entry = await this.#run.state.dirent(rows.at(-1)?.ino ?? ROOT_INO, name);
+      rows.push(await this.#source(entry?.ino ?? refuse('ENOENT', `the snapshot "${this.#run.snapshot.name}" has no such file`)));
+    }
+    return rows;
+  }
+
+  async #source(ino: Ino): Promise<InodeRow> {
+    const row = await this.#run.state.inode(ino);
+    this.#run.checkLive();
+    return row ?? refuse('EIO', `an entry of the snapshot points to inode ${ino}, which does not exist`);
+  }
+
+  async #row(ino: Ino): Promise<InodeRow> {
+    return (await this.parts.metadataStore.inode(ino)) ?? refuse('ENOENT', 'the file was removed during the restore');
+  }
+
+  /** Returns the place that the caller has named. Missing parents are made: as they were, or else for the owner of the restored file. */
+  async #topPlace(sources: readonly InodeRow[]): Promise<Place> {
+    const { to } = this.paths;
+    const source = must(sources.at(-1), 'a walk begins at the root');
+    const olds = sources.slice(0, -1);
+    const plain = { oldParent: olds.at(-1) ?? source, bucket: undefined, isTop: false, isExposed: false };
+    const parents = [await this.#row(ROOT_INO)];
+    const made: Ino[] = [];
+    for (const [depth, name] of to.slice(0, -1).entries()) {
+      const place = { ...plain, parent: must(parents.at(-1), 'the root is there').ino, name, path: to.slice(0, depth + 1) };
+      const old = this.#run.inPlace ? olds[depth + 1] : undefined;
+      const { ino, isNew } = await (old === undefined
+        ? this.#plainParent(place, source, await this.#isExposed(olds, parents, source))
+        : this.#oldParent(old, { ...place, oldParent: olds[depth] ?? old }));
+      if (isNew) made.push(ino);
+      parents.push(await this.#row(ino));
+    }
+    const isExposed = await this.#isExposed(olds, parents, source);
+    const bucket = await this.#bucketAbove(olds, parents, made);
+    return {
+      ...plain,
+      parent: must(parents.at(-1), 'the root is there').ino,
+      name: to.at(-1) ?? '',
+      path: to,
+      bucket,
+      isTop: true,
+      isExposed,
+    };
+  }
+
+  /** Returns true if a directory above the source kept users out, and the live `parents` have nothing that stands for it. */
+  async #isExposed(olds: readonly InodeRow[], parents: readonly InodeRow[], source: InodeRow): Promise<boolean> {
+    if (this.#run.options.oldPermissions === true) return false;
+    for (const [depth, old] of olds.entries()) {
+      const standsFor = (row: InodeRow, at: number): boolean =>
+        row.ino === old.ino || (this.#run.inPlace && at === depth && isSameFile(old, row)) || admitsOnly(row, source.uid);
+      if (!parents.some(standsFor) && !(await admitsEveryone(this.#run.state, old))) return true;
+    }
+    return false;
+  }
+
+  /** Returns the snapshot's bucket above the source. If the restore has `made` its directory again, the bucket comes back too. */
+  async #bucketAbove(olds: readonly InodeRow[], parents: readonly InodeRow[], made: readonly Ino[]): Promise<BucketAbove | undefined> {
+    const depth = olds.findIndex(({ ino }) => this.#buckets.savedAt(ino) !== undefined);
+    const saved = this.#buckets.savedAt(olds[depth]?.ino ?? 0);
+    if (saved === undefined) return undefined;
+    const row = this.#run.inPlace ? parents[depth] : undefined;
+    if (row !== undefined && made.includes(row.ino))
+      return { saved, depth, live: await this.#buckets.restore(saved, changedInode(row, { size: 0 }), this.paths.to.slice(0, depth)) };
+    const live = this.parts.buckets.get(saved.name);
+    return { saved, depth, live: row !== undefined && live?.directory === row.ino ? live : undefined };
+  }
+
+  async #oldParent(old: InodeRow, place: Place): Promise<{ ino: Ino; isNew: boolean }> {
+    const { ino, isNew } = await this.#directoryAt(place, old);
+    if (!isNew) return { ino, isNew };
+    await this.#copyAttributes(old, ino, place);
+    this.#settings.compareClass(old, await this.#row(ino), place.path, undefined);
+    await this.#settings.quota(old, ino, place.path);
+    await this.#settings.lock(old, ino, place.path, 'only a part of the directory is restored');
+    return { ino, isNew };
+  }
+
+  async #plainParent(place: Place, owner: InodeRow, isPrivate: boolean): Promise<{ ino: Ino; isNew: boolean }> {
+    return this.#makeDirectory(place, async (change, now) => {
+      const row = await makeDirectory(change, place, owner, now);
+      if (isPrivate) change.putInode(await madePrivate(change, row));
+      return row;
+    });
+  }
+
+  /** A new directory is private until it gets its attributes. */
+  async #directoryAt(place: Place, source: InodeRow): Promise<{ ino: Ino; isNew: boolean }> {
+    const { copier } = this.#run;
+    return this.#makeDirectory(place, async (change, now) => {
+      const above = await directory(change, place.parent);
+      const row = changedInode(copier.emptyCopy(change, source, now), { quota: change.quotas.effective(above.quota) });
+      await copier.copyObjectRows(change, source, row.ino);
+      return addEntry(change, place.parent, place.name, withClass(row, this.#settings.classOfCopy(source, place.oldParent, above)), now);
+    });
+  }
+
+  async #makeDirectory(
+    place: Place,
+    make: (change: MetadataTransaction, now: Time) => Promise<InodeRow>,
+  ): Promise<{ ino: Ino; isNew: boolean }> {
+    return this.#run.step(async (change, now) => {
+      await directory(change, place.parent);
+      const entry = await change.dirent(place.parent, place.name);
+      if (entry?.type === S_IFDIR) return { ino: entry.ino, isNew: false };
+      if (entry !== undefined && !(await moveKeyBack(this.#run, change, now, place)))
+        refuse('ENOTDIR', 'a file is in the place of the directory');
+      return { ino: (await make(change, now)).ino, isNew: true };
+    });
+  }
+
+  async #restore(source: InodeRow, place: Place): Promise<void> {
+    if (!isDirectory(source.mode)) return this.#file(source, await placeOfKey(this.#run, source, place));
+    const { ino, isNew } = place.path.length === 0 ? { ino: ROOT_INO, isNew: false } : await this.#directoryAt(place, source);
+    if (this.parts.metadataStore.mirrors.get(ino) !== undefined) throw new MirrorError();
+    if (this.parts.metadataStore.splitBuckets.get(ino) !== undefined) throw this.parts.metadataStore.splitBuckets.refusal();
+    if (isNew) this.#run.progress.files++;
+    else await this.#checkMergeable(source, await this.#row(ino));
+    await this.#fill(source, ino, place);
+  }
+
+  /** If two users' directories were merged, one of them would get the files of the other. @throws OperatingError EPERM */
+  async #checkMergeable(source: InodeRow, row: InodeRow): Promise<void> {
+    if (row.uid === source.uid || row.uid === 0 || row.size === 0 || isSameFile(source, row)) return;
+    if (this.#run.options.oldPermissions !== true && !(await admitsEveryone(this.#run.state, source)))
+      refuse('EPERM', `the directory was private to user ${source.uid}, and one of user ${row.uid} has taken its place`);
+  }
+
+  async #fill(source: InodeRow, ino: Ino, own: Place): Promise<void> {
+    const run = this.#run;
+    const { path } = own;
+    const { failed } = run.progress;
+    await run.trying(path, () => this.#copyObject(source, ino, own));
+    await run.trying(path, () => this.#copyAttributes(source, ino, own));
+    await this.#compareClass(source, ino, own);
+    const saved = this.#buckets.savedAt(source.ino);
+    const bucket = saved && { saved, live: await this.#buckets.restore(saved, await this.#row(ino), path), depth: path.length };
+    const below = { parent: ino, oldParent: source, bucket: bucket ?? own.bucket, isTop: false, isExposed: false };
+    for await (const entry of this.#paths.entries(source.ino)) {
+      const place = { ...below, name: entry.name, path: [...path, entry.name] };
+      await run.trying(place.path, async () => {
+        // The entry would hide the mount's own directory, and with it the snapshots.
+        if (ino === ROOT_INO && source.ino !== ROOT_INO && entry.name === CONTROL_NAME) refuse('EINVAL', 'the name is reserved');
+        const row = await this.#source(entry.ino);
+        if (!(await this.#restoreMoved([row], place.path))) await this.#restore(row, place);
+      });
+    }
+    // A deletion of the snapshot may have shortened the listing.
+    run.checkLive();
+    if (bucket !== undefined) await this.#versions.restore(bucket, source, path, path);
+    await run.trying(path, () => run.step((change, now) => run.copier.copyTimes(change, source, ino, now)));
+    await this.#settings.quota(source, ino, path);
+    await this.#settings.lock(source, ino, path, run.progress.failed > failed ? 'a path below it could not be restored' : undefined);
+  }
+
+  async #compareClass(source: InodeRow, ino: Ino, { path, oldParent, parent, isTop }: Place): Promise<void> {
+    if (this.#settings.classOf(source) === 0 && !this.parts.metadataStore.classes.areUsed) return;
+    this.#settings.compareClass(source, await this.#row(ino), path, isTop ? undefined : [oldParent, await this.#row(parent)]);
+  }
+
+  /** Makes an existing directory the S3 object that it was. */
+  async #copyObject(source: InodeRow, ino: Ino, { parent, name, path }: Place): Promise<void> {
+    if (source.etag === '' || path.length === 0) return;
+    // All such objects are empty, so only their metadata tells two versions apart.
+    const live = { state: this.#live, row: await this.#row(ino) };
+    if (live.row.etag === source.etag && !(await haveOtherXattrs({ state: this.#run.state, row: source }, live, ACCESS_XATTRS))) return;
+    const { metadataStore, keyTree } = this.parts;
+    await this.#run.step(async (change, now) => {
+      const place = await placeOf(change, (at) => metadataStore.buckets.get(at), parent, name);
+      const key = place && keyAt(place, true);
+      if (place === undefined || key === undefined) return;
+      const file = await fileOfDirectory(change, this.#run.state, source);
+      // The S3 ACL follows with the directory's other permissions.
+      const object = await writeMetadata(change, file, new Map([[ACL_ENTRY, undefined]]));
+      await keyTree.restore({ change, now, bucket: place.bucket, key }, object);
+    });
+  }
+
+  async #copyAttributes(source: InodeRow, ino: Ino, { path, isExposed }: Place): Promise<void> {
+    if (ino === source.ino && (await this.#isUnchanged(source))) return;
+    const run = this.#run;
+    for (let from: string | undefined = ''; from !== undefined;) {
+      const start: string = from;
+      from = await run.step(async (change, now) => {
+        const next = await run.copier.copyDirectoryAttributes(change, source, ino, start, now);
+        if (next !== undefined) return next;
+        const row = await directory(change, ino);
+        // An empty copy is this restore's own, or that of one that was interrupted.
+        const isBlank = row.size === 0 && ino !== source.ino && isSameFile(source, row);
+        const present = [...(isBlank ? [] : [row]), ...(await originalOf(change, source, ino))];
+        change.putInode(await run.withAccess(change, source, row, path, { present, isExposed }));
+        return undefined;
+      });
+    }
+  }
+
+  /** Returns true if the inode itself is still in the live tree, as the snapshot shows it. */
+  async #isUnchanged(source: InodeRow): Promise<boolean> {
+    const { activeInodes, changes } = this.parts;
+    if (activeInodes.get(source.ino)?.openForWriting === true) await changes.flushKernel?.(source.ino);
+    if (activeInodes.get(source.ino)?.top !== undefined) return false;
+    const row = await this.#live.inode(source.ino);
+    if (row === undefined) return false;
+    return !(await hasChanged({ state: this.#run.state, row: source }, { state: this.#live, row }));
+  }
+
+  /**
+   * Returns true if the inode needs no replacing. An earlier restore may have left a locked copy, which could not be replaced, or a version,
+   * which would be doubled. Such a version only gets the permissions that a new copy would get.
+   */
+  async #isRestored(source: InodeRow, ino: Ino, { path, bucket, isExposed }: Place): Promise<boolean> {
+    if (ino === source.ino) return this.#isUnchanged(source);
+    const [run, row] = [this.#run, await this.#live.inode(ino)];
+    if (row === undefined) return false;
+    if (hasLock(source) && hasLock(row)) return isCopyOf(this.parts, run.snapshot, source, row);
+    if ((row.version === 0 && bucket?.live?.versioning === undefined) || row.links > 1) return false;
+    if (!(await isSameObject(this.parts, run.snapshot, { state: run.state, row: source }, { state: this.#live, row }))) return false;
+    return run.step(async (change, ctime) => {
+      const latest = await change.inode(ino);
+      if (latest === undefined || !sameTime(latest.ctime, row.ctime) || this.parts.activeInodes.mayBeDirty(ino)) return false;
+      const present = [latest, ...(await originalOf(change, source, ino))];
+      change.putInode(changedInode(await run.withAccess(change, source, latest, path, { present, isExposed }), { ctime }));
+      this.parts.xattrs.changedBy(change, ino);
+      return true;
+    });
+  }
+
+  async #file(source: InodeRow, place: Place): Promise<void> {
+    const run = this.#run;
+    const there = (await this.#live.dirent(place.parent, place.name))?.ino;
+    const copy = this.#copies.get(source.ino);
+    const isLast = copy === undefined ? source.links === 1 : --copy.left === 0;
+    let ino = there !== undefined && (await this.#isRestored(source, there, place)) ? there : undefined;
+    if (ino !== undefined) {
+      run.progress.unchanged++;
+      await run.pause();
+    } else {
+      const isIntact = there !== source.ino && run.inPlace && source.links > 1 && (await this.#isUnchanged(source));
+      const other = isIntact ? source.ino : copy?.ino;
+      ino = other !== undefined && (await this.#linked(other, place)) ? other : await this.#copy(source, place);
+    }
+    await this.#compareClass(source, ino, place);
+    const locked = ino;
+    const lock = hasLock(source) ? () => run.trying(place.path, () => this.#settings.lock(source, locked, place.path)) : undefined;
+    if (copy === undefined && !isLast && (ino !== source.ino || lock !== undefined) && this.#copies.size < RESTORED_LINKS_MAX)
+      this.#copies.set(source.ino, { ino, left: source.links - 1, lock });
+    else if (copy?.ino !== ino) await lock?.();
+    if (isLast && this.#copies.delete(source.ino)) await copy?.lock?.();
+  }
+
+  /** Gives a file one more name. Returns false if it cannot have this one, so that a copy is needed. */
+  async #linked(ino: Ino, place: Place): Promise<boolean> {
+    const linking = this.#run.step((change, now) => this.#link(change, ino, place, now));
+    return linking.catch((error: unknown) => {
+      // Locked files and those in versioned buckets take no further names.
+      if (isErrno(error, 'EPERM')) return false;
+      throw error;
+    });
+  }
+
+  async #link(change: MetadataTransaction, ino: Ino, place: Place, now: Time): Promise<boolean> {
+    const row = await change.inode(ino);
+    const quota = change.quotas.effective((await directory(change, place.parent)).quota);
+    if (row === undefined || !hasName(row) || row.links >= LINKS_MAX || change.quotas.effective(row.quota) !== quota) return false;
+    if ((await change.dirent(place.parent, place.name))?.ino === ino) return true;
+    // The file must not become private under its other names.
+    if (place.isExposed) return false;
+    const linked = changedInode(row, { links: row.links + 1, flags: row.flags | INODE_HAD_NAMES });
+    await publishFile(change, this.parts.directories, linked, place, now);
+    return true;
+  }
+
+  async #copy(source: InodeRow, place: Place): Promise<Ino> {
+    const run = this.#run;
+    const { parent, name, path, isExposed } = place;
+    const { ino } = await run.copy(source, async (change, copy, now) => {
+      const entry = await change.dirent(parent, name);
+      const replaced = entry === undefined || entry.type === S_IFDIR ? [] : [await target(change, entry)];
+      const present = [...replaced, ...(await originalOf(change, source, entry?.ino))];
+      let row = await run.withAccess(change, source, changedInode(copy, { links: 1 }), path, { present, isExposed });
+      if (entry === undefined) await refuseMovedKey(change, place);
+      if (entry === undefined) row = await this.#versions.withOwnId(change, place.bucket, path, source, row);
+      const storageClass = this.#settings.classOfCopy(source, place.oldParent, await directory(change, parent));
+      await publishFile(change, this.parts.directories, withClass(row, storageClass), place, now);
+    });
+    run.progress.files++;
+    run.progress.bytes += source.allocatedBytes;
+    return ino;
+  }
+}
+
+/** Returns the source's own inode if it lives on under another name or as an older version, and is not `except`. */
+async function originalOf(change: MetadataTransaction, source: InodeRow, except: Ino | undefined): Promise<InodeRow[]> {
+  const row = source.ino === except ? undefined : await change.inode(source.ino);
+  return row === undefined || row.links === 0 ? [] : [row];
+}

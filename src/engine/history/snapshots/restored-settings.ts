@@ -1,0 +1,116 @@
+/**
+ * Restores the locks, quotas and storage classes of files and directories. A lock is only ever added or extended. A quota or a class that the
+ * operator has chosen since the snapshot stays, and the difference is reported.
+ */
+import { asOperatingError } from '../../../base/errors.js';
+import { classOf } from '../../../metadata/index/schema/class-rows.js';
+import type { InodeRow } from '../../../metadata/index/schema/inode-row.js';
+import { decodeQuota } from '../../../metadata/index/schema/quota-row.js';
+import { tableRows } from '../../../metadata/index/schema/table-rows.js';
+import { quotaKey } from '../../../metadata/index/schema/tables.js';
+import { addsLock, fileLockedUntilMs, hasLock, lockOf, protectionOf, type LockChange, type TrustedMs } from '../../namespace/api/locks.js';
+import { isDirectory, isRegular } from '../../namespace/api/modes.js';
+import type { Ino } from '../../namespace/api/namespace.js';
+import { changeLock } from '../../namespace/transactions/lock-changes.js';
+import type { Path, RestoreRun } from './restore-run.js';
+
+/** Returns the parts of the lock of `source` that `row` lacks. */
+function missingLock(source: InodeRow, row: InodeRow, nowMs: TrustedMs): LockChange {
+  const [old, present] = [lockOf(source), lockOf(row)];
+  const part = (name: 'legalHold' | 'immutable' | 'appendOnly'): true | undefined => (old[name] && !present[name] ? true : undefined);
+  const isComplying = present.retention?.mode === 'compliance' && present.retention.untilMs > nowMs;
+  const isLonger = old.retention !== undefined && fileLockedUntilMs(source) > row.lockedUntilMs;
+  const retention = isLonger ? { untilMs: source.lockedUntilMs, mode: isComplying ? 'compliance' : old.retention.mode } : undefined;
+  // The bypass only lets a longer retention change the mode.
+  return {
+    retention,
+    legalHold: part('legalHold'),
+    immutable: part('immutable'),
+    appendOnly: part('appendOnly'),
+    bypassGovernance: isLonger,
+  };
+}
+
+export class RestoredSettings {
+  /** The names that the classes had in the snapshot. */
+  readonly #classNames = new Map<number, string>();
+
+  constructor(private readonly run: RestoreRun) {}
+
+  async load(): Promise<void> {
+    for await (const { number, name } of tableRows(this.run.state, 'storageClass')) this.#classNames.set(number, name);
+  }
+
+  /** Returns the present number of the class that an inode had, unless that class is gone. A number may have been given to another. */
+  classOf(source: InodeRow): number | undefined {
+    return classOf(source) === 0 ? 0 : this.run.parts.metadataStore.classes.numberOf(this.#classNames.get(classOf(source)) ?? '');
+  }
+
+  /** Returns the class for a copy. If the original had the class of its directory, so has the copy. */
+  classOfCopy(source: InodeRow, oldParent: InodeRow, parent: InodeRow): number {
+    if (!isDirectory(source.mode) && !isRegular(source.mode)) return 0;
+    return (classOf(source) === classOf(oldParent) ? undefined : this.classOf(source)) ?? classOf(parent);
+  }
+
+  /**
+   * Reports a class that differs from the snapshot's.
+   * @param parents the directories above both, if they have been compared already
+   */
+  compareClass(source: InodeRow, row: InodeRow, path: Path, parents: readonly [old: InodeRow, present: InodeRow] | undefined): void {
+    if (this.classOf(source) === classOf(row) || (!isDirectory(source.mode) && !isRegular(source.mode))) return;
+    if (parents !== undefined && classOf(parents[0]) === classOf(source) && classOf(parents[1]) === classOf(row)) return;
+    const { classes } = this.run.parts.metadataStore;
+    const old = classOf(source) === 0 ? classes.nameOf(0) : this.#classNames.get(classOf(source));
+    const why = this.classOf(source) === undefined ? 'no longer exists' : 'was changed since, or is not that of the new directory';
+    const reason = old === undefined ? 'the snapshot does not hold the names of classes' : `${old} ${why}`;
+    this.run.omit(path, 'storage-class', `the storage class is ${classes.nameOf(classOf(row))}, because ${reason}`);
+  }
+
+  /** It follows the directory's contents, which may have been over the limit. */
+  async quota(source: InodeRow, ino: Ino, path: Path): Promise<void> {
+    if (source.quota !== source.ino) return;
+    const { run } = this;
+    const { metadataStore, quotas } = run.parts;
+    const value = await run.state.get(quotaKey(source.ino));
+    run.checkLive();
+    const present = metadataStore.quotas.get(ino)?.state === 'clearing' ? undefined : metadataStore.quotas.get(ino);
+    if (value === undefined) {
+      if (present === undefined) run.omit(path, 'quota', 'the directory had a quota, but the snapshot does not hold its limits');
+      return;
+    }
+    const { state, bytesMax, inodesMax } = decodeQuota(value);
+    if (state === 'clearing' || (present !== undefined && present.bytesMax === bytesMax && present.inodesMax === inodesMax)) return;
+    const leftOut = (why: string): void =>
+      run.omit(
+        path,
+        'quota',
+        `the quota of ${bytesMax ?? 'unlimited'} bytes and ${inodesMax ?? 'unlimited'} files is left out, because ${why}`,
+      );
+    if (present !== undefined || ino === source.ino) leftOut('the quota of the directory was changed or cleared since');
+    else await quotas.set(ino, { bytesMax, inodesMax }).catch((error: unknown) => leftOut(asOperatingError(error).message));
+  }
+
+  /**
+   * It follows the file's last name and the directory's contents, which the lock would refuse.
+   * @param obstacle why the inode must not be locked
+   */
+  async lock(source: InodeRow, ino: Ino, path: Path, obstacle?: string): Promise<void> {
+    if (!hasLock(source)) return;
+    const { run } = this;
+    const why = run.inPlace ? obstacle : 'a copy at another path is not locked';
+    const busy = await run.step(async (change, now) => {
+      const row = await change.inode(ino);
+      const lock = row && missingLock(source, row, change.clockWatch.trustedMs);
+      if (row === undefined || lock === undefined || !addsLock(lock)) return undefined;
+      if (why === undefined && run.parts.lockedFiles.needsFlush(ino)) return lock;
+      const protection = protectionOf(source, change.clockWatch.trustedMs);
+      if (why === undefined) {
+        change.skipVersioning();
+        changeLock(change, row, lock, now);
+      } else if (protection !== undefined)
+        change.onCommit(() => run.omit(path, 'lock', `the original ${protection}, and its lock is left out, because ${why}`));
+      return undefined;
+    });
+    if (busy !== undefined) await run.parts.locker.set(ino, undefined, busy);
+  }
+}

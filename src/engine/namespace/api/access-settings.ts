@@ -1,0 +1,33 @@
+/** The settings of a bucket that concern access. Both the S3 API and `ostraka bucket` use them. */
+import type { BucketRow } from '../../../metadata/index/schema/bucket-rows.js';
+
+export const ACCESS_SETTINGS = {
+  /** The document as it was given. */
+  policy: 'policy',
+  acl: 'acl',
+  /** The operator's choice, `on` or `off`. Without one, ACLs are off in a bucket from MinIO. */
+  acls: 'acls',
+  ownership: 'ownership',
+  /** The names of the Block Public Access settings that are on, separated by commas. */
+  publicBlocks: 'public-access-block',
+  /** It is set before the first object of the bucket gets an ACL. It is empty, or holds what `aclIdOf` returns. */
+  objectAcls: 'object-acls',
+  /** It holds what `aclIdOf` returned before the bucket first moved, because the bucket has another directory in each partition. */
+  aclId: 'acl-id',
+} as const;
+
+export const WEBSITE_SETTING = 'website';
+/** If it is `refuse`, anonymous requests get no private file. It is `serve` by the operator's choice, and absent in websites of release 0.3.0. */
+export const PRIVATE_FILES_SETTING = 'private-files';
+
+/** An ACL names its bucket, so that it grants nothing once its file was moved to another, or its directory was published again. */
+export function aclIdOf({ name, directory, createdSeconds, settings }: BucketRow): string {
+  const stored = settings.get(ACCESS_SETTINGS.objectAcls) ?? '';
+  return stored === '' ? (settings.get(ACCESS_SETTINGS.aclId) ?? `${name}/${directory}/${createdSeconds}`) : stored;
+}
+
+/** Returns a bucket whose settings keep the ACLs of its objects valid in a copy, which has another directory. */
+export function withAclId(bucket: BucketRow): BucketRow {
+  if (bucket.settings.get(ACCESS_SETTINGS.objectAcls) !== '') return bucket;
+  return { ...bucket, settings: new Map(bucket.settings).set(ACCESS_SETTINGS.objectAcls, aclIdOf(bucket)) };
+}

@@ -1,0 +1,39 @@
+/** The marks that a migration leaves on buckets and versions. ../../../copies/migration/README.md describes their formats. */
+import { unescape } from 'node:querystring';
+import { sha256Of } from '../../../base/crypto/sha256.js';
+import { toMs } from './locks.js';
+import type { ObjectInfo } from './object-store.js';
+
+/** The setting of a bucket that a migration has copied. */
+export const MIGRATION_SETTING = 'migration';
+/** The entry of an object's metadata that holds the mark. The S3 API neither shows nor copies it. */
+export const MARK_ENTRY = 'migrated';
+
+/** The digests of what the source had when the version was last copied or updated. */
+export interface Mark {
+  /** The version's id at the source, percent-encoded. */
+  readonly id: string;
+  readonly tags: string;
+  readonly lock: string;
+  /** The source has twice sent the same bytes, which contradict its own ETag or checksum. */
+  readonly isSuspect: boolean;
+}
+
+export const digestOf = (text: string): string => (text === '' ? '-' : sha256Of(text).toString('base64url').slice(0, 12));
+
+/** Decodes the id with which a mark begins. */
+export const sourceIdOf = (mark: string): string => unescape(mark.split(' ')[0] ?? '');
+
+type Content = Pick<ObjectInfo, 'key' | 'modified' | 'etag'>;
+
+const contentDigest = ({ key, modified, etag }: Content): string => digestOf(`${toMs(modified)} ${etag} ${key}`);
+
+export function markText(content: Content, { id, tags, lock, isSuspect }: Mark): string {
+  return `${id} ${contentDigest(content)} ${tags} ${lock}${isSuspect ? ' suspect' : ''}`;
+}
+
+/** A file that was written to, copied or renamed through the mount keeps its attributes, but the mark then does not count. */
+export function markOf(info: Content & Pick<ObjectInfo, 'metadata'>): Mark | undefined {
+  const [id = '', content, tags = '', lock = '', note] = info.metadata.get(MARK_ENTRY)?.split(' ') ?? [];
+  return content === contentDigest(info) ? { id, tags, lock, isSuspect: note === 'suspect' } : undefined;
+}

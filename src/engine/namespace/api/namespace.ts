@@ -1,0 +1,266 @@
+/**
+ * The interface that front ends use: a POSIX namespace addressed by inode number. A method returns its result directly when it does not
+ * have to wait, and a promise otherwise. It fails with an `OperatingError` whose code is the errno that POSIX specifies.
+ *
+ * Names are byte strings with one character for each byte (latin1). They have 1 to NAME_BYTES_MAX bytes and contain neither / nor NUL.
+ */
+import type { Awaitable } from '../../../base/async/awaitable.js';
+import type { Time } from '../../../base/async/clock.js';
+
+/** An inode number. The root is 1, and a pool never reuses a number. */
+export type Ino = number;
+
+/** Identifies one open file or directory. */
+export type Handle = number;
+
+/** The process that makes a request. */
+export interface Caller {
+  readonly uid: number;
+  readonly gid: number;
+  readonly pid: number;
+  /** The umask for new inodes, or 0 if the kernel has already applied it. */
+  readonly umask?: number;
+  /** Tests for a supplementary group. The namespace calls it only to decide whether a set-group-id bit stays. */
+  inGroup?(gid: number): boolean;
+  /**
+   * True if the caller timestamps content changes itself and sends the times by setattr before it flushes, as the kernel does with its
+   * write-back cache. `write`, `allocate` and `copyRange` then leave the times alone.
+   */
+  readonly datesContent?: boolean;
+  /** True if a write carries pages that the kernel has already accepted from a program. Only fsync or close can then report an error. */
+  readonly writesFromCache?: boolean;
+  /** True if the program waits for this write, and gets its error. The kernel may not have dated it, despite `datesContent`. */
+  readonly writesThrough?: boolean;
+  /** Makes the kernel send an inode's dirty pages and drop its cache of the inode. `setattr` calls it before it locks an open file. */
+  readonly flushKernel?: (ino: Ino) => Promise<void>;
+  /** Labels of security modules for a new inode. They are stored in the transaction that creates it. */
+  readonly contexts?: readonly SecurityContext[];
+}
+
+/** An extended attribute in the `security.` class. */
+export interface SecurityContext {
+  readonly name: string;
+  readonly value: Uint8Array;
+}
+
+/** The fields of stat(2). */
+export interface Attributes {
+  readonly ino: Ino;
+  /** Type and permission bits. */
+  readonly mode: number;
+  readonly links: number;
+  readonly uid: number;
+  readonly gid: number;
+  readonly rdev: number;
+  readonly size: number;
+  /** The number of 512-byte blocks. */
+  readonly blocks: number;
+  readonly atime: Time;
+  readonly mtime: Time;
+  readonly ctime: Time;
+  /** The creation time, or undefined if none was recorded. */
+  readonly btime: Time | undefined;
+  /** If true, the caller must not cache these attributes: a writer's next `getattr` has to arrive here to receive a write error. */
+  readonly fleeting?: boolean;
+  /** If true, the caller must cache neither these attributes nor the name that led to them. They show a mirror that is changing. */
+  readonly provisional?: boolean;
+  /** The bits INODE_IMMUTABLE and INODE_APPEND_ONLY. */
+  readonly chattrFlags?: number;
+  /** Tells apart the inodes that have had this number. Only the files of snapshots in a mount need it; the default is 0. */
+  readonly generation?: number;
+}
+
+/** The attributes that `setattr` can change. 'now' stands for the time of the call. */
+export interface AttributeChange {
+  readonly mode?: number;
+  readonly uid?: number;
+  readonly gid?: number;
+  readonly size?: number;
+  readonly atime?: Time | 'now';
+  readonly mtime?: Time | 'now';
+  readonly ctime?: Time;
+  /** The attributes of chattr(1). They cannot be combined with other changes, and the caller checks the permission. */
+  readonly chattr?: { readonly immutable: boolean; readonly appendOnly: boolean };
+}
+
+export interface DirectoryEntry {
+  readonly ino: Ino;
+  readonly name: string;
+  /** File type bits of the mode (S_IFMT). */
+  readonly type: number;
+  /** The `offset` that continues the listing after this entry. It stays valid while the directory changes. */
+  readonly nextOffset: number;
+  /** Present only if the listing was requested with `plus`. */
+  readonly attributes: Attributes | undefined;
+}
+
+export interface FileSystemStatus {
+  readonly blockBytes: number;
+  readonly blocks: number;
+  readonly blocksFree: number;
+  /** The free blocks that the caller can use. This never exceeds the pool's free space, whatever a quota allows. */
+  readonly blocksAvailable: number;
+  readonly files: number;
+  readonly filesFree: number;
+}
+
+/** The flags of renameat2(2). */
+export interface RenameFlags {
+  readonly noReplace: boolean;
+  readonly exchange: boolean;
+}
+
+/** The mode of fallocate(2). Without `punch` and `zero` the call asks for space. */
+export interface AllocateMode {
+  /** The file's size does not change. */
+  readonly keepSize: boolean;
+  /** The range becomes a hole. */
+  readonly punch: boolean;
+  /** The range reads as zeros afterwards. */
+  readonly zero: boolean;
+}
+
+/** An offset in an open file. */
+export interface OpenPlace {
+  readonly ino: Ino;
+  readonly handle: Handle;
+  readonly offset: number;
+}
+
+export interface EntryName {
+  readonly parent: Ino;
+  readonly name: string;
+}
+
+/** A file whose size the kernel may have wrong. It must be used at once. */
+export interface StaleFile {
+  /** The true size, if the file is open and the kernel may have a smaller one because a truncation was lost. */
+  readonly uncutSize: number | undefined;
+  /** Reads one byte of the open file. Resolves to undefined past its end. @throws OperatingError EIO */
+  byteAt(offset: number): Promise<number | undefined>;
+  /** Returns true if the kernel takes some of this range for content, although the writes that supplied it were lost. */
+  lacks(start: number, end: number): boolean;
+  /**
+   * Checks that a write through this handle may leave zeros in a range that the file `lacks`. It may once it has known of the error for some
+   * time, as a logger that carries on has.
+   * @throws OperatingError ENOSPC or EDQUOT if that caused the loss, or else EIO
+   */
+  checkPadding(handle: Handle): void;
+  /** The largest size that the kernel may have. */
+  readonly kernelEnd: number;
+  /** Returns the names of the file, or none if it is open. That may take a search of all directories. */
+  namesIfClosed(): Promise<EntryName[]>;
+}
+
+export interface Namespace {
+  /** Returns undefined if the name does not exist. Half of all lookups find nothing, and an exception would cost more than the lookup. */
+  lookup(parent: Ino, name: string, caller: Caller): Awaitable<Attributes | undefined>;
+  /**
+   * @param handle the kernel passes it just before a write through that handle, which lets this call report an earlier write error
+   * @throws OperatingError ESTALE; once, the error of a failed write-back
+   */
+  getattr(ino: Ino, handle?: Handle): Awaitable<Attributes>;
+  setattr(ino: Ino, change: AttributeChange, caller: Caller, handle?: Handle): Awaitable<Attributes>;
+  /**
+   * Subtracts `count` lookups that the kernel has dropped. An unlinked inode is forgotten when its count reaches zero. Each result of
+   * lookup, symlink, mknod, mkdir, link and create counts as one lookup, and so does each entry with attributes (except . and ..) that the
+   * `room` callback of readdir accepted.
+   * @param delivered false if the kernel never received these lookups; it may still know the inode from an earlier daemon
+   */
+  forget(ino: Ino, count: number, delivered?: boolean): void;
+  /**
+   * Keeps an inode other than a directory alive as if it were open. The result is the function that releases it.
+   * @throws OperatingError ESTALE
+   */
+  hold(ino: Ino): Promise<() => Promise<void>>;
+  readlink(ino: Ino): Awaitable<Buffer>;
+  symlink(parent: Ino, name: string, target: Uint8Array, caller: Caller): Awaitable<Attributes>;
+  /** Creates a regular file, FIFO, socket or device. The caller's umask applies to `mode` unless the directory has a default ACL. */
+  mknod(parent: Ino, name: string, mode: number, rdev: number, caller: Caller): Awaitable<Attributes>;
+  mkdir(parent: Ino, name: string, mode: number, caller: Caller): Awaitable<Attributes>;
+  unlink(parent: Ino, name: string, caller: Caller): Awaitable<void>;
+  rmdir(parent: Ino, name: string, caller: Caller): Awaitable<void>;
+  /** Returns the directories, at most two, whose `..` has changed. */
+  rename(parent: Ino, name: string, newParent: Ino, newName: string, flags: RenameFlags, caller: Caller): Awaitable<readonly Ino[]>;
+  link(ino: Ino, newParent: Ino, newName: string, caller: Caller): Awaitable<Attributes>;
+
+  /** `flags` are those of open(2). */
+  open(ino: Ino, flags: number, caller: Caller): Awaitable<Handle>;
+  create(parent: Ino, name: string, mode: number, flags: number, caller: Caller): Awaitable<{ attributes: Attributes; handle: Handle }>;
+  /** Creates a file without a name (O_TMPFILE). Unless `link` gives it one, it is removed when its last handle is released. */
+  createUnnamed(parent: Ino, mode: number, flags: number, caller: Caller): Awaitable<{ attributes: Attributes; handle: Handle }>;
+  /**
+   * Returns verified content as pieces in order. They add up to less than `bytes` only at the end of the file. The pieces belong to the
+   * namespace: the caller must not change them, and must not use them after calling `release`.
+   */
+  read(ino: Ino, handle: Handle, offset: number, bytes: number): Awaitable<{ pieces: readonly Uint8Array[]; release(): void }>;
+  /**
+   * Returns the whole verified content of a file of 1 to `bytesMax` bytes, if that needs no disk read. Returns undefined otherwise, and
+   * also if the caller's own cache may be newer: another handle is open, or the file has uncommitted or lost changes. Errors are left for
+   * `read` to report. The pieces are valid until the next call or `await`.
+   */
+  contentAtHand(ino: Ino, handle: Handle, bytesMax: number): readonly Uint8Array[] | undefined;
+  /** Copies `data` before it returns. It returns a promise if it has to wait for memory or disks. */
+  write(ino: Ino, handle: Handle, offset: number, data: Uint8Array, caller: Caller): Awaitable<number>;
+  /** Handles the close of a descriptor: commits the file's changes, and reports a failed write-back once for each handle. */
+  flush(ino: Ino, handle: Handle): Awaitable<void>;
+  /** Commits the file's changes and waits until they are durable. */
+  fsync(ino: Ino, handle: Handle, dataOnly: boolean): Awaitable<void>;
+  release(ino: Ino, handle: Handle): Awaitable<void>;
+
+  /** Returns true if the file is open for writing, so that the kernel may hold content that it has not sent yet. */
+  openForWriting(ino: Ino): boolean;
+  /** Returns true if the handle that was just opened must not use the kernel's cached pages, which may hold refused changes. */
+  distrustsCache?(ino: Ino): boolean;
+  /** Returns undefined unless a failed write may have left the kernel with a wrong size for this file. */
+  staleFile?(ino: Ino): StaleFile | undefined;
+  /** Returns true if the file that was just opened is empty, and one of its quotas has little room. */
+  startsNearQuota?(ino: Ino): boolean;
+  /** True if a write would probably be refused now for lack of space. */
+  readonly full: boolean;
+  /** True while a mirror is changing. A name that `lookup` does not find may then appear without a notification. */
+  readonly showsOldState?: boolean;
+  /** Implements lseek(2) with SEEK_DATA or SEEK_HOLE. */
+  seek(ino: Ino, handle: Handle, offset: number, whence: 'data' | 'hole'): Awaitable<number>;
+  /** Implements fallocate(2). */
+  allocate(ino: Ino, handle: Handle, offset: number, bytes: number, mode: AllocateMode, caller: Caller): Awaitable<void>;
+  /** Implements copy_file_range(2) by sharing blobs. Returns the number of bytes copied, which may be less than `bytes`. */
+  copyRange(source: OpenPlace, target: OpenPlace, bytes: number, caller: Caller): Awaitable<number>;
+
+  /**
+   * Passes the entries after `offset` to `room` until that returns false. Offset 0 starts with . and .. The directory need not be open: the
+   * offset is all the state that a listing has.
+   */
+  readdir(ino: Ino, offset: number, plus: boolean, room: (entry: DirectoryEntry) => boolean): Awaitable<void>;
+  fsyncdir(ino: Ino): Awaitable<void>;
+
+  /** `flags` may contain XATTR_CREATE (1) or XATTR_REPLACE (2). */
+  setxattr(ino: Ino, name: string, value: Uint8Array, flags: number, caller: Caller): Awaitable<void>;
+  /** Returns undefined if the attribute does not exist. That case is frequent, because the kernel asks before the first write to a file. */
+  getxattr(ino: Ino, name: string): Awaitable<Buffer | undefined>;
+  listxattr(ino: Ino): Awaitable<string[]>;
+  removexattr(ino: Ino, name: string, caller: Caller): Awaitable<void>;
+
+  /** Describes the quota that contains the inode, or the pool if there is none. */
+  statfs(ino?: Ino): Awaitable<FileSystemStatus>;
+  /** Commits the changes of all files and waits until everything is durable. */
+  syncAll(): Promise<void>;
+  /** Commits the changes of all files and stops the background work. */
+  close(): Promise<void>;
+}
+
+/** The front end's control directory hides an entry of this name in the root directory. */
+export const CONTROL_NAME = '.ostraka';
+
+/** The settings that a namespace reads while it is open. */
+/** The namespace reads a value each time it needs it. All but `writeBackBytesMax` may change while the namespace is open. */
+export interface NamespaceSettings {
+  /** Data written to a file that stays open is committed after this time. */
+  readonly commitIntervalMs: number;
+  /** With 'close', closing a file and changing a name wait until the change is durable. */
+  readonly durability: 'interval' | 'close';
+  /** Writers wait when this much dirty data is in memory. */
+  readonly writeBackBytesMax: number;
+  /** The size of the cache of blob contents. */
+  readonly readCacheBytesMax: number;
+}

@@ -1,0 +1,55 @@
+/** What the restore of a backup knows and decides beyond its changes. Names and paths have one character for each byte. */
+import * as v from 'valibot';
+import type { Time } from '../../../base/async/clock.js';
+import { flag, type Infer, integer, text, texts } from '../../../base/data/schemas.js';
+import { BUCKETS_MAX, DIRECTORY_DEPTH_MAX, QUOTAS_MAX } from '../limits.js';
+import { notificationRuleSchema } from './outbox.js';
+import type { NodeAttributes } from './tree-changes.js';
+
+/** The directories above a tree that keep some users out, each as `barrierOf` returns it. */
+export const barriersSchema = v.pipe(v.array(text), v.maxLength(DIRECTORY_DEPTH_MAX));
+export type Barriers = readonly string[];
+
+/** The creation time identifies an inode in every pool that has received it. The text is empty if there is none. */
+export const identityOf = ({ btime }: { readonly btime: Time | undefined }): string =>
+  btime === undefined ? '' : `${btime.seconds}.${btime.nanoseconds}`;
+
+/** Two directories can have the same creation time, so one stands for the other only with the same permissions. */
+export const barrierOf = (row: Pick<NodeAttributes, 'btime' | 'uid' | 'gid' | 'mode'>): string =>
+  [identityOf(row), row.uid, row.gid, row.mode].join(' ');
+
+export const ownerOfBarrier = (barrier: string): number => Number(barrier.split(' ')[1]);
+
+const limit = v.nullable(integer(0, Number.MAX_SAFE_INTEGER - 1));
+/** Each has its holder, and the limits of the bytes and of the inodes. */
+export const quotasSchema = v.pipe(v.array(v.tuple([text, limit, limit])), v.maxLength(QUOTAS_MAX));
+
+/** The settings of a tree's directories that no change carries. A path leads from the top, and each of its names follows a slash. */
+export const treeSettingsSchema = v.object({
+  topClass: text,
+  quotas: quotasSchema,
+  rules: v.pipe(
+    v.array(v.object({ path: text, notification: v.array(notificationRuleSchema), replicates: flag })),
+    v.maxLength(BUCKETS_MAX),
+  ),
+});
+export type TreeSettings = Infer<typeof treeSettingsSchema>;
+
+export const restorePlanSchema = v.object({
+  /** A plain copy has no locks, buckets, older versions or S3 ACLs. */
+  isCopy: flag,
+  /** The new place may admit users whom the originals keep out, so the top directory is closed. */
+  isExposed: flag,
+  /** The users who may own a closed top. It goes to the first, unless it belongs to one of them. */
+  keepers: v.array(integer(0)),
+  /** The `accessText` of the private directory that the top replaces. A top with another one is closed. */
+  replaced: v.optional(text),
+  /** The Block Public Access settings that each bucket gets, as it stores them. */
+  publicBlocks: v.optional(text),
+  /** The directory of this pool that the top may be a copy of, or 0. The originals limit the permissions of their copies. */
+  original: integer(0),
+  /** The S3 users of this pool who must not get what the source gave to users of their names. */
+  strangers: texts,
+  settings: v.optional(treeSettingsSchema),
+});
+export type RestorePlan = Infer<typeof restorePlanSchema>;

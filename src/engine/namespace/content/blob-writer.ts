@@ -1,0 +1,109 @@
+/** Stores dirty data as blobs, a bounded number at a time, and records each one in `Locations` as pending. */
+import { asOperatingError, ignoreFailure, isErrno } from '../../../base/errors.js';
+import { COMPRESSION_LEVEL_DEFAULT } from '../../../base/values/compression.js';
+import { STORES_IN_FLIGHT_MAX } from '../../../base/limits.js';
+import { Semaphore } from '../../../base/async/semaphore.js';
+import type { RemoteContent } from '../../../data/storage/api/direct.js';
+import type { BlobProfile, Storage, StoredBlob } from '../../../data/storage/api/storage.js';
+import type { BufferPool } from '../../../base/data/buffers.js';
+import { readOnlyError } from '../../../metadata/index/api/index-store.js';
+import type { MetadataStore } from '../transactions/metadata-store.js';
+import type { Space } from './space.js';
+
+export class BlobWriter {
+  readonly #storage: Storage;
+  readonly #metadataStore: MetadataStore;
+  readonly #space: Space;
+  readonly #buffers: BufferPool;
+  readonly #slots = new Semaphore(STORES_IN_FLIGHT_MAX);
+
+  /** @param buffers buffers of `blobBytesMax` bytes, for `gather` */
+  constructor(storage: Storage, metadataStore: MetadataStore, space: Space, buffers: BufferPool) {
+    this.#storage = storage;
+    this.#metadataStore = metadataStore;
+    this.#space = space;
+    this.#buffers = buffers;
+  }
+
+  /**
+   * Stores `data`, which must not change meanwhile.
+   * @param streamed see `Storage.store`
+   * @throws OperatingError ENOSPC, EIO, EROFS
+   */
+  store(data: Uint8Array, storageClass: number, streamed = false): Promise<StoredBlob> {
+    return this.#slots.run(() => this.#store(data, storageClass, streamed));
+  }
+
+  /** Has another node write a blob. Resolves with undefined after any failure, which `store` then overcomes or reports. */
+  async storeFrom(content: RemoteContent, storageClass: number): Promise<StoredBlob | undefined> {
+    if (this.#storage.syncBlocked) return undefined;
+    const stored = await this.#storage.storeFrom?.(content, this.#storage.profileOf(storageClass)).catch(ignoreFailure);
+    return stored && this.#expect(stored);
+  }
+
+  /** Stores several pieces as one blob. They are copied together only when the store can begin, which bounds the buffers in use. */
+  gather(parts: readonly Uint8Array[], storageClass: number): Promise<StoredBlob> {
+    return this.#slots.run(() => this.#joined(parts, (data) => this.#store(data, storageClass, false)));
+  }
+
+  /** Works like `gather`, for the repacker and the packer. It waits for no slot and no space, because the other writers may wait for it. */
+  gatherIntoReserve(parts: readonly Uint8Array[], storageClass: number, compresses = false): Promise<StoredBlob> {
+    const profile = this.#storage.profileOf(storageClass);
+    const compressionLevel = compresses && profile.compressionLevel === 0 ? COMPRESSION_LEVEL_DEFAULT : profile.compressionLevel;
+    return this.#joined(parts, (data) => this.#storeOnce(data, false, { ...profile, compressionLevel, usesReserve: true }));
+  }
+
+  async #joined(parts: readonly Uint8Array[], store: (data: Uint8Array) => Promise<StoredBlob>): Promise<StoredBlob> {
+    const buffer = this.#buffers.take();
+    try {
+      let at = 0;
+      for (const part of parts) {
+        buffer.set(part, at);
+        at += part.length;
+      }
+      return await store(buffer.subarray(0, at));
+    } finally {
+      this.#buffers.give(buffer);
+    }
+  }
+
+  async #store(data: Uint8Array, storageClass: number, streamed: boolean): Promise<StoredBlob> {
+    for (;;)
+      try {
+        return await this.#storeOnce(data, streamed, this.#storage.profileOf(storageClass));
+      } catch (thrown) {
+        if (!isErrno(thrown, 'ENOSPC')) throw thrown;
+        // The disks have refused the blob, whatever the last measurement says.
+        const bytes = Math.max(data.length, this.#space.blobRoomOf(storageClass) + 1);
+        const hasGained = await this.#space.reclaim({ bytes, storageClass });
+        // Other work, or a new measurement, may have shown that much room. Nothing was reclaimed then, so the disks are asked again.
+        const fitsNow = this.#space.blobRoomOf(storageClass) >= bytes;
+        if (!hasGained && !fitsNow) throw thrown;
+      }
+  }
+
+  async #storeOnce(data: Uint8Array, streamed: boolean, profile: BlobProfile): Promise<StoredBlob> {
+    // No row could be committed for the blob, and the packer would strand one with each attempt.
+    if (this.#storage.syncBlocked) throw readOnlyError('EROFS');
+    return this.#expect(await this.#storage.store(data, streamed, profile));
+  }
+
+  #expect(stored: StoredBlob): StoredBlob {
+    this.#metadataStore.locations.expect(stored);
+    this.#space.stored(stored.location.bytes);
+    return stored;
+  }
+
+  /** Queues an unwanted blob for the collector. If that fails, the orphan search of the next start finds it (I10). */
+  async abandon(stored: StoredBlob): Promise<void> {
+    const { blob } = stored.location;
+    try {
+      await this.#metadataStore.change(async (change) => {
+        if (this.#metadataStore.locations.expected(blob) !== undefined) change.registerBlob(blob);
+      });
+    } catch (thrown) {
+      asOperatingError(thrown);
+      this.#storage.leave(this.#metadataStore.locations.expected(blob) === undefined ? undefined : blob);
+    }
+  }
+}

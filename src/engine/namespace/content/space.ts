@@ -1,0 +1,319 @@
+/**
+ * Tracks how much more data the pool can take. It asks the storage layer periodically and subtracts what was stored since, so reading the
+ * figure never waits and every write can afford it. The pool also counts as full when its index may not grow.
+ */
+import type { Clock } from '../../../base/async/clock.js';
+import { ignoreFailure, type OperatingError } from '../../../base/errors.js';
+import { attempt } from '../../../base/data/bytes.js';
+import type { StoreSpace } from '../../../base/data/store-space.js';
+import { BLOB_BYTES_MAX, CAPACITY_AGE_MS, CHANGE_STEP_ROWS } from '../../../base/limits.js';
+import type { IndexStore } from '../../../metadata/index/api/index-store.js';
+import { isUndecided } from '../../../metadata/index/schema/pool-rows.js';
+import { tableRange, TABLES } from '../../../metadata/index/schema/tables.js';
+import { addTotals, decodeSpaceTotalsRow, NO_SPACE, type SpaceTotals } from '../../../metadata/index/schema/usage-rows.js';
+import type { PoolCapacity, Storage } from '../../../data/storage/api/storage.js';
+import { IndexSpace } from './index-space.js';
+import type { FileSystemStatus } from '../api/namespace.js';
+import { FREE_SHARE_OF_POOL } from '../limits.js';
+import { diskBytesOf } from '../transactions/blob-usage.js';
+import type { ClassSet } from '../transactions/class-set.js';
+
+export interface SpaceFigures extends PoolCapacity {
+  /** The user data that fits once the repacker has done its work. A write waits for that, so users see this as the free space. */
+  readonly availableBytes: number;
+}
+
+/** The room that a caller lacks. Without a class, room in any class will do. */
+export interface Need {
+  readonly bytes: number;
+  readonly storageClass: number | undefined;
+}
+
+/** Frees space of one kind, and resolves with true if there was any. */
+type Reclaimer = () => Promise<boolean>;
+
+const BLOCK_BYTES = 4096;
+/** The free inodes that statfs reports. Inode numbers do not run out, but some programs need a figure. */
+const FILES_FREE = 2 ** 32;
+
+/**
+ * Returns the statfs(2) figures of a pool.
+ * @param dirtyBytes the bytes that are written but not stored yet
+ */
+export function statusOf({ usableBytes, availableBytes }: SpaceFigures, dirtyBytes: number, inodes: number): FileSystemStatus {
+  const blocksFree = Math.max(0, Math.floor((availableBytes - dirtyBytes) / BLOCK_BYTES));
+  return {
+    blockBytes: BLOCK_BYTES,
+    blocks: Math.floor(usableBytes / BLOCK_BYTES),
+    blocksFree,
+    blocksAvailable: blocksFree,
+    files: inodes + FILES_FREE,
+    filesFree: FILES_FREE,
+  };
+}
+
+const NO_CAPACITY: PoolCapacity = { rawFreeBytes: 0, rawTotalBytes: 0, usableBytes: 0, usableFreeBytes: 0, refusal: undefined };
+
+export class Space {
+  /** Frees the space of deleted data, and returns true if there was any. The collector sets it while it runs. */
+  reclaimer: Reclaimer = async () => false;
+  /** The same for the blobs that are kept for the newest index backup. It writes another backup. */
+  keptReclaimer: Reclaimer = async () => false;
+  /** Deletes a segment file whose freed records still take space. The compactor sets it. */
+  segmentReclaimer: Reclaimer = async () => false;
+  /** Repacks sparse blobs. The repacker sets it. */
+  repacker: (need: Need) => Promise<boolean> = async () => false;
+  /** Moves shards to the disks that have more room than they can use. The pool sets it. */
+  spreader: (need: Need) => Promise<boolean> = async () => false;
+  /** Has the other partitions of a cluster reclaim their space, which lies on the same stores. */
+  othersReclaimer: Reclaimer = async () => false;
+  /** By class, the sparse space on the disks that lies in unreadable blobs. It counts as live. The repacker sets it. */
+  unreadableDiskBytes: ReadonlyMap<number, number> = new Map();
+  readonly #index: IndexStore;
+  readonly #storage: Storage;
+  readonly #clock: Clock;
+  readonly #indexSpace: IndexSpace;
+  readonly #classes: Pick<ClassSet, 'all' | 'get'>;
+  /** By class. */
+  #capacities: ReadonlyMap<number, PoolCapacity> = new Map();
+  /** The free space of the class that has the most. */
+  #mostFreeBytes = 0;
+  #storedBytes = 0;
+  #unpackedBytes = 0;
+  #askedMs = -Infinity;
+  #asking: Promise<void> | undefined;
+  /** Concurrent callers share one run of a reclaimer. */
+  readonly #reclaiming = new Map<Reclaimer, Promise<boolean>>();
+
+  constructor(index: IndexStore, storage: Storage, clock: Clock, classes: Pick<ClassSet, 'all' | 'get'>) {
+    this.#index = index;
+    this.#classes = classes;
+    this.#indexSpace = new IndexSpace(index, storage, clock);
+    this.#storage = storage;
+    this.#clock = clock;
+  }
+
+  /** Records data that waits in the index to be packed. It counts as used until the next measurement. */
+  awaitsPacking(bytes: number): void {
+    this.#unpackedBytes += bytes;
+  }
+
+  /** Records the size of a stored blob. */
+  stored(bytes: number): void {
+    this.#storedBytes += bytes;
+  }
+
+  /** Measures and returns the capacity of a class. */
+  async capacity(storageClass = 0): Promise<SpaceFigures> {
+    await (this.#asking ?? this.refresh());
+    const capacity = this.#capacityOf(storageClass);
+    const { group } = this.#classes.get(storageClass);
+    // Only a part of another group's blobs may lie on these disks, and an undecided recovery frees no older blob (I14).
+    const totals = await this.#sumOf((other) => group === '' || other.group === group);
+    const isReclaimable = capacity.refusal === undefined && !(await isUndecided(this.#index));
+    // On small disks, a batch of the repacker takes the index's room until its old blobs are released.
+    const isIndexFull = await this.#indexSpace.isExhaustedAfter(isReclaimable ? totals.keptDiskBytes : 0);
+    if (isIndexFull) return { ...capacity, usableFreeBytes: 0, availableBytes: 0 };
+    const diskBytes = totals.sparseDiskBytes + totals.keptDiskBytes + (capacity.rawDeadBytes ?? 0);
+    const reclaimableBytes = isReclaimable ? this.userBytesOf(Math.max(0, diskBytes - (capacity.rawOverdrawnBytes ?? 0)), storageClass) : 0;
+    const { usableBytes, usableFreeBytes } = capacity;
+    return { ...capacity, availableBytes: Math.max(usableFreeBytes, Math.min(usableBytes, usableFreeBytes + reclaimableBytes)) };
+  }
+
+  /** Returns the space for a pool that uses this one as a store. When that is short, it must include what that pool has just deleted. */
+  async storeSpace(): Promise<StoreSpace> {
+    await this.refreshIfOld();
+    if (this.blobRoomOf(0) < this.usableBytesOf(0) * FREE_SHARE_OF_POOL) await this.freeDeleted();
+    const { usableBytes, availableBytes } = await this.capacity();
+    return { totalBytes: usableBytes, freeBytes: availableBytes };
+  }
+
+  /** Returns the user data of a class that this much space on the disks holds. */
+  userBytesOf(diskBytes: number, storageClass?: number): number {
+    return Math.floor((diskBytes * BLOB_BYTES_MAX) / diskBytesOf(this.#classes.get(storageClass), BLOB_BYTES_MAX));
+  }
+
+  /** Returns what the blobs of each class take. */
+  async #totals(): Promise<[number, SpaceTotals][]> {
+    const rows = await this.#index.scan(tableRange(TABLES.spaceTotals, CHANGE_STEP_ROWS));
+    const stored = rows.map((row) => attempt(() => decodeSpaceTotalsRow(row))).filter((entry) => entry !== undefined);
+    return stored.map(([number, totals]) => {
+      const stuckBytes = Math.min(totals.sparseDiskBytes, this.unreadableDiskBytes.get(number) ?? 0);
+      return [number, addTotals(totals, { ...NO_SPACE, liveDiskBytes: stuckBytes, sparseDiskBytes: -stuckBytes })];
+    });
+  }
+
+  async #sumOf(counts: (storageClass: { group: string }, number: number) => boolean): Promise<SpaceTotals> {
+    const counted = (await this.#totals()).filter(([number]) => counts(this.#classes.get(number), number));
+    return counted.reduce((sum, [, totals]) => addTotals(sum, totals), NO_SPACE);
+  }
+
+  /** Returns what the blobs of a class take, or those of all classes. */
+  totalsOf(storageClass?: number): Promise<SpaceTotals> {
+    return this.#sumOf((_, number) => storageClass === undefined || number === storageClass);
+  }
+
+  #mayShareDisks(storageClass: number | undefined, { group: other }: { group: string }): boolean {
+    const group = storageClass === undefined ? '' : this.#classes.get(storageClass).group;
+    return group === '' || other === '' || group === other;
+  }
+
+  /** Returns the most user data of a class for which the repacker, and a release of the kept blobs, can make room. */
+  async reclaimableOf(storageClass: number | undefined): Promise<{ sparseBytes: number; keptBytes: number }> {
+    const { sparseDiskBytes, keptDiskBytes } = await this.#sumOf((other) => this.#mayShareDisks(storageClass, other));
+    return { sparseBytes: this.userBytesOf(sparseDiskBytes, storageClass), keptBytes: this.userBytesOf(keptDiskBytes, storageClass) };
+  }
+
+  /** Returns the classes with sparse blobs on the disks of a class, or on any disk. The one with most to gain comes first. */
+  async sparseClasses(storageClass?: number): Promise<number[]> {
+    const near = (await this.#totals()).filter(([number]) => this.#mayShareDisks(storageClass, this.#classes.get(number)));
+    const sparse = near.filter(([, totals]) => totals.sparseDiskBytes > 0);
+    return sparse.sort(([, a], [, b]) => b.sparseDiskBytes - a.sparseDiskBytes).map(([number]) => number);
+  }
+
+  #capacityOf(storageClass: number): PoolCapacity {
+    return this.#capacities.get(storageClass) ?? this.#capacities.get(0) ?? NO_CAPACITY;
+  }
+
+  /**
+   * Starts a measurement, or joins the one in progress.
+   * @param uncached see `Storage.capacity`; ignored when joining
+   */
+  refresh(uncached = false): Promise<void> {
+    this.#asking ??= this.#ask(uncached).finally(() => {
+      this.#asking = undefined;
+    });
+    return this.#asking;
+  }
+
+  get #isOld(): boolean {
+    return this.#clock.monotonicMs() - this.#askedMs > CAPACITY_AGE_MS;
+  }
+
+  async refreshIfOld(): Promise<void> {
+    if (this.#isOld) await this.refresh();
+  }
+
+  /**
+   * Gains some space for a caller that has found no room, in the cheapest way that has any. The caller repeats this until it has room, and
+   * fails once the result is false (I18).
+   * @param need without it, no data is moved
+   */
+  async reclaim(need?: Need): Promise<boolean> {
+    if (await this.reclaimOwn(need)) return true;
+    return need !== undefined && this.#lacks(need) && this.#gainBy(this.othersReclaimer);
+  }
+
+  /** Works like `reclaim`, but asks no other partition. */
+  async reclaimOwn(need: Need | undefined): Promise<boolean> {
+    if (await this.freeDeleted()) return true;
+    const movesData = need !== undefined && this.#lacks(need);
+    if (movesData && (await this.#gainBy(this.segmentReclaimer))) return true;
+    if (movesData && (await this.repacker(need))) return true;
+    if (await this.freeKept()) return true;
+    if (movesData && (await this.spreader(need))) return true;
+    // A background task may have done the work that these steps were about to do.
+    return movesData && this.freeDeleted();
+  }
+
+  /** False if only the index lacks room. */
+  #lacks({ bytes, storageClass }: Need): boolean {
+    return this.blobRoomOf(storageClass) < bytes;
+  }
+
+  /** Waits until the space of deleted data is free. Resolves with false if no space was gained. */
+  freeDeleted(): Promise<boolean> {
+    return this.#gainBy(this.reclaimer);
+  }
+
+  /** The same for the blobs that are kept for the newest index backup. */
+  freeKept(): Promise<boolean> {
+    return this.#gainBy(this.keptReclaimer);
+  }
+
+  #gainBy(reclaimer: Reclaimer): Promise<boolean> {
+    const gaining = this.#reclaiming.get(reclaimer) ?? this.#measureGain(reclaimer).finally(() => this.#reclaiming.delete(reclaimer));
+    this.#reclaiming.set(reclaimer, gaining);
+    return gaining;
+  }
+
+  async #measureGain(reclaimer: Reclaimer): Promise<boolean> {
+    const freed = await reclaimer();
+    if (!freed && reclaimer !== this.reclaimer) return false;
+    const hasGrown = await this.#measureAgain();
+    // The freed space may have given the index its room back, which is quicker than a wait for the replicas.
+    if (!(await this.#indexSpace.awaitBacklog())) return freed || hasGrown;
+    return (await this.#measureAgain()) || freed || hasGrown || !this.#indexSpace.exhausted;
+  }
+
+  /** Resolves with true if a class has more room than by the last measurement. */
+  async #measureAgain(): Promise<boolean> {
+    // Measurements must not overlap, because each subtracts what was stored before it. One in progress may also have missed the freed
+    // space.
+    while (this.#asking !== undefined) await this.#asking;
+    const before = [...this.#capacities.keys()].map((number) => ({ number, bytes: this.#knownFreeBytes(number) + this.#unpackedBytes }));
+    await this.refresh(true);
+    return before.some(({ number, bytes }) => this.#knownFreeBytes(number) > bytes);
+  }
+
+  async #ask(uncached: boolean): Promise<void> {
+    this.#askedMs = this.#clock.monotonicMs();
+    const before = this.#storedBytes;
+    const unpackedBytes = this.#unpackedBytes;
+    const [standard] = await Promise.all([this.#storage.capacity(uncached), this.#indexSpace.measure()]);
+    const capacities = new Map([[0, standard]]);
+    for (const { number } of this.#classes.all().slice(1)) capacities.set(number, await this.#storage.capacity(false, number));
+    this.#capacities = capacities;
+    this.#mostFreeBytes = Math.max(...[...capacities.values()].map(({ usableFreeBytes }) => usableFreeBytes));
+    this.#storedBytes -= before;
+    this.#unpackedBytes -= unpackedBytes;
+  }
+
+  /**
+   * Returns the user data that still fits, by the last measurement. It is negative if more than that was stored.
+   * @param storageClass by default, the class with the most room counts
+   */
+  freeBytesOf(storageClass?: number): number {
+    if (this.#isOld) this.refresh().catch(ignoreFailure);
+    return this.#knownFreeBytes(storageClass);
+  }
+
+  usableBytesOf(storageClass: number): number {
+    return this.#capacityOf(storageClass).usableBytes;
+  }
+
+  /** True if the index may grow, by the last measurement. */
+  get indexHasRoom(): boolean {
+    return this.freeBytesOf() > 0 || this.#indexSpace.available;
+  }
+
+  /** Reclaims space until the index may grow, and resolves with false if it cannot. The repacker may have taken that room for a while. */
+  async makeIndexRoom(): Promise<boolean> {
+    let hasGained = true;
+    while (hasGained && !this.indexHasRoom) hasGained = await this.reclaim({ bytes: 1, storageClass: undefined });
+    return this.indexHasRoom;
+  }
+
+  /** Makes a deletion wait for the replicas while the index is full, because its log entries take room until they are applied. */
+  paceDeletion(): Promise<unknown> | undefined {
+    return this.indexHasRoom || !this.#indexSpace.hasLongBacklog ? undefined : this.#indexSpace.awaitBacklog();
+  }
+
+  /** Returns why nothing can be stored in a class, if that is not a lack of space. */
+  refusalOf(storageClass = 0): OperatingError | undefined {
+    return this.#capacityOf(storageClass).refusal;
+  }
+
+  #knownFreeBytes(storageClass: number | undefined): number {
+    return this.#indexSpace.available ? this.blobRoomOf(storageClass) : 0;
+  }
+
+  /** Works like `freeBytesOf`, whether or not the index may grow. Everything stored since the measurement counts as used. */
+  blobRoomOf(storageClass: number | undefined): number {
+    return (
+      (storageClass === undefined ? this.#mostFreeBytes : this.#capacityOf(storageClass).usableFreeBytes) -
+      this.#storedBytes -
+      this.#unpackedBytes
+    );
+  }
+}

@@ -1,0 +1,165 @@
+/**
+ * Implements setattr. A new size goes to the write buffer, and so do times while the file has one. Everything else goes to the inode row.
+ */
+import { LRUCache } from 'lru-cache';
+import { withRollback, when, type Awaitable } from '../../../base/async/awaitable.js';
+import type { Time } from '../../../base/async/clock.js';
+import { refuse } from '../../../base/errors.js';
+import { decodeBytes, encodeBytes } from '../../../metadata/index/schema/dirent-row.js';
+import { changedInode, INODE_HAS_XATTRS, TIME_SECONDS_MAX, type InodeRow, INODE_HIDDEN } from '../../../metadata/index/schema/inode-row.js';
+import { xattrKey } from '../../../metadata/index/schema/tables.js';
+import { later, sameTime, type FileClock } from '../api/file-clock.js';
+import { ACCESS_ACL, aclWithMode, decodeAcl, encodeAcl } from '../api/acl.js';
+import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
+import type { Files } from './files.js';
+import type { MetadataStore } from '../transactions/metadata-store.js';
+import { PERMISSION_BITS, privilegesLost } from '../api/modes.js';
+import type { AttributeChange, Attributes, Caller, Handle, Ino } from '../api/namespace.js';
+import type { GivenTimes } from '../inodes/active-inode.js';
+import type { ActiveInodes } from '../inodes/active-inodes.js';
+import { FILE_BYTES_MAX, KERNEL_CTIMES_MAX } from '../limits.js';
+import type { WriteBack } from '../write/write-back.js';
+
+/** A requested change with its timestamps. */
+interface Dated extends Pick<AttributeChange, 'size' | 'mode' | 'uid' | 'gid'> {
+  /** Undefined if the request has no times, and only those implied by a new size or owner apply. */
+  readonly times: GivenTimes | undefined;
+  readonly ctime: Time;
+  /** True if the mode, user or group changes. */
+  readonly owned: boolean;
+  /** The open file through which the change was requested. */
+  readonly handle: Handle | undefined;
+}
+
+/** Compares the fields that setattr can change. The ACL follows the mode. */
+function same(a: InodeRow, b: InodeRow): boolean {
+  const owner = a.mode === b.mode && a.uid === b.uid && a.gid === b.gid;
+  return owner && sameTime(a.ctime, b.ctime) && sameTime(a.mtime, b.mtime) && sameTime(a.atime, b.atime);
+}
+
+/** Clamps a time to the range that a row can store, as the kernel does for other file systems. */
+function storable(time: Time | undefined): Time | undefined {
+  if (time === undefined || Math.abs(time.seconds) <= TIME_SECONDS_MAX) return time;
+  return { seconds: Math.sign(time.seconds) * TIME_SECONDS_MAX, nanoseconds: time.nanoseconds };
+}
+
+export class AttributeChanges {
+  readonly #metadataStore: MetadataStore;
+  readonly #activeInodes: ActiveInodes;
+  readonly #files: Files;
+  readonly #writeBack: WriteBack;
+  readonly #clock: FileClock;
+  readonly #kernelCtimes = new LRUCache<Ino, Time>({ max: KERNEL_CTIMES_MAX });
+
+  constructor(metadataStore: MetadataStore, activeInodes: ActiveInodes, files: Files, writeBack: WriteBack, clock: FileClock) {
+    this.#metadataStore = metadataStore;
+    this.#activeInodes = activeInodes;
+    this.#files = files;
+    this.#writeBack = writeBack;
+    this.#clock = clock;
+  }
+
+  set(ino: Ino, wanted: AttributeChange, caller: Caller, handle?: Handle): Awaitable<Attributes> {
+    const { size, mode, uid, gid } = wanted;
+    if (size !== undefined) {
+      if (!Number.isSafeInteger(size) || size < 0) refuse('EINVAL', `the size ${size} is out of range`);
+      if (size > FILE_BYTES_MAX) refuse('EFBIG', `the size ${size} is out of range`);
+    }
+    const now = this.#clock.now();
+    const atime = wanted.atime === 'now' ? now : storable(wanted.atime);
+    const mtime = wanted.mtime === 'now' ? now : storable(wanted.mtime);
+    const { ctime } = wanted;
+    const owned = mode !== undefined || uid !== undefined || gid !== undefined;
+    if (ctime !== undefined) {
+      if (!owned && size === undefined && atime === undefined && this.#isOvertaken(ino, ctime)) return this.#files.attributes(ino);
+      this.#clock.observe(ctime);
+    }
+    const given = atime !== undefined || mtime !== undefined || ctime !== undefined;
+    const times = given ? { atime, mtime, ctime: ctime ?? now, fromKernel: ctime !== undefined } : undefined;
+    // The kernel sends the times of each unlinked file once more. Refusing them would make the next syncfs(2) fail.
+    if (!owned && size === undefined && this.#isGone(ino)) return this.#files.attributes(ino);
+    if (ctime !== undefined) this.#kernelCtimes.set(ino, ctime);
+    const dated: Dated = { size, mode, uid, gid, times, ctime: ctime ?? now, owned, handle };
+    const changed = withRollback(
+      () => this.#change(ino, dated, caller),
+      () => {
+        // The kernel keeps the previous times.
+        this.#kernelCtimes.delete(ino);
+      },
+    );
+    return when(changed, () => this.#files.attributes(ino));
+  }
+
+  /** Returns true for a removed file, and for one that has become an older version. */
+  #isGone(ino: Ino): boolean {
+    return this.#activeInodes.ghost(ino) !== undefined || ((this.#metadataStore.cachedInode(ino)?.flags ?? 0) & INODE_HIDDEN) !== 0;
+  }
+
+  #change(ino: Ino, dated: Dated, caller: Caller): Awaitable<void> {
+    const { size, times, owned } = dated;
+    if (size !== undefined) {
+      const truncated = this.#files.truncate(ino, size, caller, times, dated.handle);
+      return owned ? when(truncated, () => this.#changeRow(ino, dated, undefined, caller)) : truncated;
+    }
+    const folded = times === undefined || this.#fold(ino, times);
+    return owned || !folded ? this.#changeRow(ino, dated, folded ? undefined : times, caller) : undefined;
+  }
+
+  #changeRow(ino: Ino, { mode, uid, gid, ctime }: Dated, times: GivenTimes | undefined, caller: Caller): Awaitable<void> {
+    const changed = this.#metadataStore.change((change) =>
+      when(change.inode(ino), (committed) => {
+        const row = committed ?? this.#activeInodes.ghost(ino) ?? refuse('ESTALE', `inode ${ino} does not exist any more`);
+        let newMode = mode === undefined ? row.mode : (row.mode & ~PERMISSION_BITS) | (mode & PERMISSION_BITS);
+        if (mode === undefined && (uid !== undefined || gid !== undefined)) newMode &= ~privilegesLost(row, caller);
+        const now = changedInode(row, { atime: times?.atime, mtime: times?.mtime, mode: newMode, uid, gid, ctime });
+        if (committed === undefined) {
+          this.#activeInodes.changeGhost(now);
+          return;
+        }
+        if (mode !== undefined)
+          change.onCommit(() => {
+            // Earlier writes must not clear bits of the mode that is set now.
+            const active = this.#activeInodes.get(ino);
+            for (const writeBuffer of [active?.committing, active?.current]) if (writeBuffer !== undefined) writeBuffer.modeLost = 0;
+          });
+        // Many requests change nothing: the kernel repeats the times after a rename or link, and rsync and tar set the existing mode and
+        // owner.
+        if (same(now, committed)) return;
+        return when(mode === undefined ? undefined : this.#changeAcl(change, row, newMode), () => {
+          change.putInode(now);
+        });
+      }),
+    );
+    return when(changed, ({ position }) => {
+      const active = this.#activeInodes.get(ino);
+      // With durability=close, a close waits for this change too.
+      if (active !== undefined && position > 0) active.position = position;
+    });
+  }
+
+  /**
+   * The kernel's flusher reads a file's times without its lock, so they can arrive after a truncate(2) with a later timestamp. The kernel
+   * keeps the later times and never sends them again, so the older ones must be ignored, unless the clock was set back.
+   */
+  #isOvertaken(ino: Ino, ctime: Time): boolean {
+    const known = this.#kernelCtimes.get(ino);
+    return known !== undefined && later(ctime, known) === known && !this.#clock.wasSetBackSince(known);
+  }
+
+  /** Updates the ACL to match a new mode. */
+  #changeAcl(change: MetadataTransaction, row: InodeRow, mode: number): Awaitable<void> {
+    if ((row.flags & INODE_HAS_XATTRS) === 0) return;
+    const key = xattrKey(row.ino, ACCESS_ACL);
+    return when(change.get(key), (value) => {
+      if (value !== undefined) change.put(key, encodeBytes(encodeAcl(aclWithMode(decodeAcl(decodeBytes(value, 'xattr')), mode))));
+    });
+  }
+
+  /** Puts the times in the write buffer, if there is one. The kernel sends them between the last write and the flush. */
+  #fold(ino: Ino, times: GivenTimes): boolean {
+    const active = this.#activeInodes.get(ino);
+    if (active?.top === undefined) return false;
+    this.#writeBack.date(active, times);
+    return true;
+  }
+}

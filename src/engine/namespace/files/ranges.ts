@@ -1,0 +1,238 @@
+/**
+ * Operations on ranges of open files: finding and punching holes, and copies that share extents instead of moving bytes. They commit the
+ * file's write buffer first, so that they only have to change rows.
+ *
+ * Each step is one transaction that changes extents, size, times and references together (I3). Punching a hole through very many extents
+ * takes several steps, each of which leaves a shorter hole.
+ */
+import { must } from '../../../base/assert.js';
+import { withRollback } from '../../../base/async/awaitable.js';
+import type { Clock } from '../../../base/async/clock.js';
+import { refuse } from '../../../base/errors.js';
+import { CHANGE_STEP_BYTES, CHANGE_STEP_ROWS } from '../../../base/limits.js';
+import { classOf } from '../../../metadata/index/schema/class-rows.js';
+import type { Extent } from '../../../metadata/index/schema/extent-row.js';
+import { sliceExtent } from '../../../metadata/index/schema/extent-row.js';
+import { changedInode, type InodeRow } from '../../../metadata/index/schema/inode-row.js';
+import { extentRange, packableKey } from '../../../metadata/index/schema/tables.js';
+import { encodeNumber } from '../../../metadata/index/schema/work-rows.js';
+import { isPackable } from '../inodes/inode-writer.js';
+import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
+import type { Committer } from '../write/commits.js';
+import { clearRange, extentOfRow, overlapping, putExtent } from '../content/content.js';
+import type { MetadataStore } from '../transactions/metadata-store.js';
+import { privilegesLost } from '../api/modes.js';
+import type { AllocateMode, Caller } from '../api/namespace.js';
+import type { ActiveInode } from '../inodes/active-inode.js';
+import { FILE_BYTES_MAX, SEEK_ROWS } from '../limits.js';
+import type { WriteBack } from '../write/write-back.js';
+import type { LockedFiles } from './locked-files.js';
+
+export interface RangesOptions {
+  readonly metadataStore: MetadataStore;
+  readonly writeBack: WriteBack;
+  readonly committer: Committer;
+  readonly lockedFiles: LockedFiles;
+  readonly clock: Clock;
+  /** Called after a commit of inline bytes that could be packed. */
+  readonly onPackable: (ino: number, bytes: number) => void;
+}
+
+/** An offset in an open file. */
+export interface FilePlace {
+  readonly active: ActiveInode;
+  readonly offset: number;
+}
+
+export interface ExtentRun {
+  /** The extents in order. The first and the last may extend past the range. */
+  readonly extents: readonly Extent[];
+  /** `extents` is complete up to this offset. */
+  readonly end: number;
+}
+
+export class Ranges {
+  readonly #options: RangesOptions;
+
+  constructor(options: RangesOptions) {
+    this.#options = options;
+  }
+
+  /**
+   * Implements lseek(2) with SEEK_DATA or SEEK_HOLE. While the file is open for writing, all of it counts as data, because the kernel may
+   * hold pages that it has not sent and a program that skips holes would miss them. The front end must bring the size up to date first.
+   * @throws OperatingError ENXIO if `offset` is at or past the end, or only a hole follows; the error of a failed commit
+   */
+  async seek(active: ActiveInode, offset: number, whence: 'data' | 'hole'): Promise<number> {
+    if (active.openForWriting) {
+      if (offset >= active.size) refuse('ENXIO', `offset ${offset} is past the end of the file`);
+      return whence === 'data' ? offset : active.size;
+    }
+    await this.#settle(active);
+    const { metadataStore, clock } = this.#options;
+    // The first or second extent usually answers, and a copying program asks once for each extent.
+    let limit = SEEK_ROWS;
+    for (let at = offset; ;) {
+      const { size, generation, ino } = active.row;
+      if (offset >= size) refuse('ENXIO', `offset ${offset} is past the end of the file`);
+      // Both scans start synchronously, because the packer could merge the extents between them.
+      const [before, rows] = await Promise.all([
+        at === 0 ? [] : metadataStore.index.scan(extentRange(ino, generation, 0, at, 1, true)),
+        metadataStore.index.scan(extentRange(ino, generation, at, size, limit)),
+      ]);
+      const extents = [...before, ...rows].map(extentOfRow);
+      for (const extent of extents) {
+        const end = extent.offset + extent.bytes;
+        if (end <= at) continue;
+        if (whence === 'data') return Math.max(at, extent.offset);
+        if (extent.offset > at) return at;
+        at = Math.min(end, size);
+      }
+      if (rows.length < limit) return whence === 'hole' ? at : refuse('ENXIO', `only a hole follows offset ${offset}`);
+      limit = Math.min(limit * 4, CHANGE_STEP_ROWS);
+      await clock.yield();
+    }
+  }
+
+  /**
+   * Implements fallocate(2). Without `punch` or `zero` it reserves nothing: it checks that there is room now, and extends the file.
+   * @throws OperatingError EFBIG, ENOSPC, EDQUOT; the error of a failed commit
+   */
+  async allocate(active: ActiveInode, offset: number, bytes: number, mode: AllocateMode, caller: Caller): Promise<void> {
+    const end = offset + bytes;
+    if (end > FILE_BYTES_MAX) refuse('EFBIG', `a file has at most ${FILE_BYTES_MAX} bytes`);
+    const { writeBack, lockedFiles } = this.#options;
+    lockedFiles.checkChange(active, !mode.punch && !mode.zero);
+    if (!mode.punch && !mode.zero) {
+      const more = end - Math.max(offset, active.size);
+      await writeBack.room(Math.max(more, 1), classOf(active.row));
+      if (more > 0) writeBack.checkQuota(active, more);
+    }
+    // Earlier writes are committed separately, so that a refusal of the new size loses nothing else.
+    await this.#settle(active);
+    const refused = writeBack.staleSizes.asking(active);
+    this.#changed(active, caller);
+    const writeBuffer = writeBack.open(active);
+    if (!mode.keepSize && end > writeBuffer.size) {
+      writeBuffer.truncate(end);
+      writeBack.changed(active);
+    }
+    await withRollback(() => this.#settle(active), refused);
+    if (mode.punch || mode.zero) await this.#clear(active, offset, end);
+  }
+
+  async #clear(active: ActiveInode, offset: number, end: number): Promise<void> {
+    const { metadataStore, clock } = this.#options;
+    for (let at = offset; at < end;) {
+      const from = at;
+      const { value, position } = await metadataStore.change(async (change) => {
+        const row = await this.#row(change, active);
+        const stop = Math.min(end, row.size);
+        if (from >= stop) return end;
+        const { droppedBytes, reached } = await clearRange(change, row, from, stop);
+        change.count(0, -droppedBytes);
+        change.putInode(change.withChangedContent(changedInode(row, { allocatedBytes: row.allocatedBytes - droppedBytes })));
+        change.onCommit(() => {
+          active.contentVersion++;
+        });
+        return reached >= stop ? end : reached;
+      });
+      if (position > 0) active.position = position;
+      at = value;
+      if (at < end) await clock.yield();
+    }
+  }
+
+  /**
+   * Implements copy_file_range(2): the target shares the source's blobs. It uses one transaction, so it may copy less than `bytes`.
+   * @returns the bytes copied, which is 0 at the end of the source
+   * @throws OperatingError EFBIG, EDQUOT; the error of a failed commit of either file
+   */
+  async copy(source: FilePlace, target: FilePlace, bytes: number, caller: Caller): Promise<number> {
+    if (target.offset + bytes > FILE_BYTES_MAX) refuse('EFBIG', `a file has at most ${FILE_BYTES_MAX} bytes`);
+    await this.#settle(source.active);
+    this.#options.lockedFiles.checkChange(target.active);
+    // The whole range is new if it begins at the end of the target. All holes of the source may lie in it.
+    const { size: sourceBytes, allocatedBytes } = source.active.row;
+    const dataBytes = Math.min(bytes, sourceBytes - source.offset) - Math.max(0, sourceBytes - allocatedBytes);
+    if (target.offset >= target.active.size) this.#options.writeBack.checkReplacement(target.active, dataBytes);
+    this.#changed(target.active, caller);
+    await this.#settle(target.active);
+    const { metadataStore, onPackable, writeBack } = this.#options;
+    writeBack.staleSizes.checkPut(target.active, target.offset);
+    let packableBytes = 0;
+    const { value, position } = await metadataStore.change(async (change) => {
+      const from = await this.#row(change, source.active);
+      const to = await this.#row(change, target.active);
+      const { extents, end } = await extentsToCopy(change, from, source.offset, Math.min(source.offset + bytes, from.size));
+      const wanted = target.offset + end - source.offset;
+      if (wanted <= target.offset) return 0;
+      const { droppedBytes, reached } =
+        target.offset >= to.size ? { droppedBytes: 0, reached: wanted } : await clearRange(change, to, target.offset, wanted);
+      const shift = target.offset - source.offset;
+      let copiedBytes = 0;
+      packableBytes = 0;
+      for (const extent of extents) {
+        const start = Math.max(extent.offset, source.offset);
+        const stop = Math.min(extent.offset + extent.bytes, reached - shift);
+        if (start >= stop) continue;
+        const copied = sliceExtent(extent, start, stop);
+        putExtent(change, to, { ...copied, offset: start + shift });
+        copiedBytes += copied.bytes;
+        if (isPackable(copied)) packableBytes += copied.bytes;
+      }
+      const size = Math.max(to.size, reached);
+      change.count(0, copiedBytes - droppedBytes);
+      change.putInode(change.withChangedContent({ ...to, size, allocatedBytes: to.allocatedBytes + copiedBytes - droppedBytes }));
+      if (packableBytes > 0) change.put(packableKey(to.ino), encodeNumber(0));
+      change.onCommit(() => {
+        target.active.contentVersion++;
+        // Other pages may have been written meanwhile, and their write buffer must not shorten the file again.
+        for (const writeBuffer of [target.active.committing, target.active.current])
+          if (writeBuffer !== undefined && writeBuffer.cutOffset === Infinity) writeBuffer.size = Math.max(writeBuffer.size, size);
+      });
+      return reached - target.offset;
+    });
+    if (position > 0) target.active.position = position;
+    if (packableBytes > 0) onPackable(target.active.ino, packableBytes);
+    return value;
+  }
+
+  async #row(change: MetadataTransaction, active: ActiveInode): Promise<InodeRow> {
+    return (await change.inode(active.ino)) ?? refuse('ESTALE', `inode ${active.ino} does not exist any more`);
+  }
+
+  /** Prepares a content change: it sets the times unless the caller does, and clears set-id bits unless the caller is root. */
+  #changed(active: ActiveInode, caller: Caller): void {
+    const writeBuffer = this.#options.writeBack.open(active);
+    if (caller.datesContent !== true) writeBuffer.times.mtime = writeBuffer.times.ctime = this.#options.clock.now();
+    if (caller.uid !== 0) writeBuffer.modeLost |= privilegesLost(active.row, caller);
+  }
+
+  /**
+   * Commits the file's changes.
+   * @throws the error of a failed commit
+   */
+  async #settle(active: ActiveInode): Promise<void> {
+    if (active.top === undefined) return;
+    const { poisons } = active;
+    await this.#options.committer.commit(active);
+    if (active.poisons !== poisons) throw must(active.lastError, 'a failed write-back has an error');
+  }
+}
+
+/** Returns the extents that overlap `start` … `end`, as many as one transaction may copy. */
+export async function extentsToCopy(change: MetadataTransaction, row: InodeRow, start: number, end: number): Promise<ExtentRun> {
+  if (start >= end) return { extents: [], end: start };
+  const { extents: found, all } = await overlapping(change, row, start, end);
+  const extents: Extent[] = [];
+  let inlineBytes = 0;
+  for (const extent of found) {
+    if (extent.kind === 'inline') inlineBytes += extent.bytes;
+    if (extents.length > 0 && inlineBytes > CHANGE_STEP_BYTES) return { extents, end: extent.offset };
+    extents.push(extent);
+  }
+  const last = extents.at(-1);
+  const complete = all || last === undefined;
+  return { extents, end: complete ? end : Math.min(end, last.offset + last.bytes) };
+}

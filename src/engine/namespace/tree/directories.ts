@@ -1,0 +1,443 @@
+/**
+ * Creates, looks up, removes and lists names. Each change is one transaction that updates the entry, the inode and the directory together
+ * (I3). The kernel checks permissions (default_permissions); this file checks only what the file system itself must refuse.
+ */
+import { Buffer } from 'node:buffer';
+import { repeat, when, type Awaitable } from '../../../base/async/awaitable.js';
+import { DecodeError } from '../../../base/data/bytes.js';
+import type { Clock, Time } from '../../../base/async/clock.js';
+import { refuse } from '../../../base/errors.js';
+import { NAME_BYTES_MAX, SYMLINK_BYTES_MAX } from '../../../base/limits.js';
+import type { Committed, Row } from '../../../metadata/index/api/index-store.js';
+import type { DirentRow } from '../../../metadata/index/schema/dirent-row.js';
+import { decodeBytes, decodeOrder, encodeBytes } from '../../../metadata/index/schema/dirent-row.js';
+import {
+  changedInode,
+  draftOf,
+  INODE_HAD_NAMES,
+  INODE_HAS_XATTRS,
+  type InodeDraft,
+  type InodeRow,
+  hasName,
+  INODE_CLASS_MASK,
+} from '../../../metadata/index/schema/inode-row.js';
+import { direntRange, orderRange, orphanKey, parseOrderKey, symlinkKey, xattrKey } from '../../../metadata/index/schema/tables.js';
+import { encodeNumber } from '../../../metadata/index/schema/work-rows.js';
+import { ACCESS_ACL, DEFAULT_ACL, decodeAcl, encodeAcl, inheritedAcl, isPlain, type Acl } from '../api/acl.js';
+import { emptyInode } from '../inodes/inode-writer.js';
+import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
+import type { MetadataStore } from '../transactions/metadata-store.js';
+import { fileType, isDirectory, S_IFDIR, S_IFLNK, S_ISGID, isRegular } from '../api/modes.js';
+import type { Attributes, Caller, DirectoryEntry, Ino } from '../api/namespace.js';
+import { attributesOf } from '../inodes/active-inode.js';
+import type { ActiveInodes } from '../inodes/active-inodes.js';
+import { LINKS_MAX } from '../limits.js';
+import { checkNotBucket } from './bucket-directories.js';
+
+/** The entries fetched at once for a listing. The first batch fills one page, which is all that many kernels ask for; later ones grow. */
+const LIST_ROWS_MIN = 32;
+const LIST_ROWS_MAX = 128;
+/** The cookies of . and ..; see also FIRST_COOKIE. */
+const COOKIE_SELF = 1;
+const COOKIE_PARENT = 2;
+const DAMAGED = 'damaged';
+
+/** @throws OperatingError ENAMETOOLONG, EINVAL */
+export function checkName(name: string): void {
+  if (name.length > NAME_BYTES_MAX) refuse('ENAMETOOLONG', `a name of ${name.length} bytes is too long`);
+  if (name === '' || name === '.' || name === '..' || name.includes('/') || name.includes('\0')) refuse('EINVAL', 'the name is not valid');
+}
+
+/**
+ * Returns the row of a directory.
+ * @throws OperatingError ENOENT, ENOTDIR
+ */
+export function directory(change: MetadataTransaction, ino: Ino): Awaitable<InodeRow> {
+  return when(change.inode(ino), (row) => asDirectory(ino, row));
+}
+
+function asDirectory(ino: Ino, row: InodeRow | undefined): InodeRow {
+  if (row === undefined || row.links === 0) refuse('ENOENT', `directory ${ino} does not exist any more`);
+  return checkType(row);
+}
+
+/** @throws OperatingError ENOTDIR */
+function checkType(row: InodeRow): InodeRow {
+  if (!isDirectory(row.mode)) refuse('ENOTDIR', `inode ${row.ino} is not a directory`);
+  return row;
+}
+
+/** @throws OperatingError ENOENT */
+export function entry(change: MetadataTransaction, parent: Ino, name: string): Awaitable<DirentRow> {
+  return when(change.dirent(parent, name), (dirent) => dirent ?? refuse('ENOENT', 'no such entry'));
+}
+
+/** @throws OperatingError EEXIST */
+function checkFree(change: MetadataTransaction, parent: Ino, name: string): Awaitable<void> {
+  return when(change.dirent(parent, name), (dirent) => {
+    if (dirent !== undefined) refuse('EEXIST', 'the name exists');
+  });
+}
+
+/** Returns the inode that an entry points to. */
+export function target(change: MetadataTransaction, { ino }: DirentRow): Awaitable<InodeRow> {
+  return when(change.inode(ino), (row) => row ?? refuse('EIO', `an entry points to inode ${ino}, which does not exist`));
+}
+
+/** @throws OperatingError ENOTEMPTY */
+export function checkEmpty(change: MetadataTransaction, ino: Ino): Awaitable<void> {
+  return when(change.scan(direntRange(ino, 1)), (entries) => {
+    if (entries.length > 0) refuse('ENOTEMPTY', 'directory is not empty');
+  });
+}
+
+function damaged(error: unknown): typeof DAMAGED {
+  if (error instanceof DecodeError) return DAMAGED;
+  throw error;
+}
+
+export class Directories {
+  readonly #metadataStore: MetadataStore;
+  readonly #activeInodes: ActiveInodes;
+  readonly #clock: Clock;
+
+  constructor(metadataStore: MetadataStore, activeInodes: ActiveInodes, clock: Clock) {
+    this.#metadataStore = metadataStore;
+    this.#activeInodes = activeInodes;
+    this.#clock = clock;
+  }
+
+  #attributes(row: InodeRow): Attributes {
+    return attributesOf(row, this.#activeInodes.get(row.ino));
+  }
+
+  /**
+   * Runs one transaction on the directory `parent`.
+   * @throws OperatingError ENOENT, ENOTDIR; whatever `make` throws
+   */
+  #changeIn<T>(parent: Ino, make: (change: MetadataTransaction, above: InodeRow, now: Time) => Awaitable<T>): Awaitable<Committed<T>> {
+    const now = this.#clock.now();
+    return this.#metadataStore.change((change) => when(directory(change, parent), (above) => make(change, above, now)));
+  }
+
+  /**
+   * Returns the attributes for a name, or undefined, and counts the lookup.
+   * @throws OperatingError ENAMETOOLONG, ENOTDIR, ESTALE
+   */
+  lookup(parent: Ino, name: string): Awaitable<Attributes | undefined> {
+    if (name.length > NAME_BYTES_MAX) refuse('ENAMETOOLONG', `a name of ${name.length} bytes is too long`);
+    if (name === '.') return this.#found(parent);
+    if (name === '..') return when(this.#activeInodes.row(parent), (row) => this.#found(row.parent));
+    return this.#named(parent, name, 0);
+  }
+
+  /** @param gone the inode that the name led to a moment ago; the object store can replace it while the kernel has the directory locked */
+  #named(parent: Ino, name: string, gone: Ino): Awaitable<Attributes | undefined> {
+    return when(this.#metadataStore.dirent(parent, name), (dirent) => {
+      if (dirent === undefined || dirent.ino === gone) return this.#missed(parent);
+      return when(this.#found(dirent.ino), (attributes) => attributes ?? this.#named(parent, name, dirent.ino));
+    });
+  }
+
+  #missed(parent: Ino): Awaitable<undefined> {
+    return when(this.check(parent), () => undefined);
+  }
+
+  #found(ino: Ino): Awaitable<Attributes | undefined> {
+    return when(this.#metadataStore.inode(ino), (row) => {
+      // The inode was removed during the lookup.
+      if (row === undefined) return undefined;
+      this.#activeInodes.remember(ino);
+      return this.#attributes(row);
+    });
+  }
+
+  /**
+   * Creates an inode and its name. `more` writes further rows in the same transaction, and `made` runs as an `onCommit` effect.
+   * @throws OperatingError EEXIST, ENOENT, ENOTDIR, …
+   */
+  make(
+    parent: Ino,
+    name: string,
+    mode: number,
+    caller: Caller,
+    options: {
+      rdev?: number;
+      size?: number;
+      more?: (change: MetadataTransaction, row: InodeRow) => void;
+      made?: (row: InodeRow) => void;
+    } = {},
+  ): Awaitable<Committed<InodeRow>> {
+    checkName(name);
+    const isDir = isDirectory(mode);
+    const make = (change: MetadataTransaction, above: InodeRow, defaultAcl: Acl | undefined, now: Time): InodeRow => {
+      const row = fresh(change, above, defaultAcl, mode, caller, now);
+      row.parent = parent;
+      row.cookie = above.nextCookie;
+      row.rdev = options.rdev ?? 0;
+      row.size = options.size ?? 0;
+      change.putInode(row);
+      change.count(1, 0);
+      change.putDirent(parent, name, { ino: row.ino, type: fileType(mode), cookie: above.nextCookie });
+      change.putInode(grown(above, 1, isDir ? 1 : 0, now, above.nextCookie + 1));
+      options.more?.(change, row);
+      change.onCommit(() => {
+        this.#activeInodes.remember(row.ino);
+        options.made?.(row);
+      });
+      return row;
+    };
+    return this.#changeIn(parent, (change, above, now) =>
+      when(checkFree(change, parent, name), () =>
+        when(defaultAclOf(change, above, mode), (defaultAcl) => make(change, above, defaultAcl, now)),
+      ),
+    );
+  }
+
+  /**
+   * Creates a file without a name, which is an orphan from the start. `made` runs as an `onCommit` effect.
+   * @throws OperatingError ENOENT, ENOTDIR
+   */
+  makeUnnamed(parent: Ino, mode: number, caller: Caller, session: number, made: (row: InodeRow) => void): Awaitable<Committed<InodeRow>> {
+    return this.#changeIn(parent, (change, above, now) =>
+      when(defaultAclOf(change, above, mode), (defaultAcl) => {
+        const row = changedInode(fresh(change, above, defaultAcl, mode, caller, now), { links: 0 });
+        change.putInode(row);
+        change.count(1, 0);
+        change.put(orphanKey(row.ino), encodeNumber(session));
+        change.onCommit(() => {
+          this.#activeInodes.remember(row.ino);
+          made(row);
+        });
+        return row;
+      }),
+    );
+  }
+
+  symlink(parent: Ino, name: string, target: Uint8Array, caller: Caller): Awaitable<Committed<InodeRow>> {
+    if (target.length === 0) refuse('ENOENT', 'the link target is empty');
+    if (target.length > SYMLINK_BYTES_MAX) refuse('ENAMETOOLONG', `a link target of ${target.length} bytes is too long`);
+    return this.make(parent, name, S_IFLNK | 0o777, caller, {
+      size: target.length,
+      more: (change, row) => {
+        change.put(symlinkKey(row.ino), encodeBytes(target));
+      },
+    });
+  }
+
+  readlink(ino: Ino): Awaitable<Buffer> {
+    return when(this.#metadataStore.index.get(symlinkKey(ino)), (value) => {
+      // The link may have been replaced since the lookup. ESTALE makes the kernel look it up again.
+      if (this.#activeInodes.ghost(ino) !== undefined) refuse('ESTALE', `inode ${ino} does not exist any more`);
+      if (value === undefined) refuse('EINVAL', `inode ${ino} is not a symbolic link`);
+      return Buffer.from(decodeBytes(value, 'symlink'));
+    });
+  }
+
+  link(ino: Ino, parent: Ino, name: string): Awaitable<Committed<InodeRow>> {
+    checkName(name);
+    return this.#changeIn(parent, (change, above, now) =>
+      when(change.inode(ino), (row) => {
+        // A file that has lost its last name cannot get a new one (linkat(2)).
+        if (row === undefined || (!hasName(row) && this.#activeInodes.get(ino)?.linkable !== true))
+          refuse('ENOENT', `inode ${ino} does not exist any more`);
+        if (isDirectory(row.mode)) refuse('EPERM', 'a directory cannot have hard links');
+        if (row.links >= LINKS_MAX) refuse('EMLINK', `the file already has ${row.links} links`);
+        return when(checkFree(change, parent, name), () => this.#linked(change, row, above, name, now));
+      }),
+    );
+  }
+
+  #linked(change: MetadataTransaction, row: InodeRow, above: InodeRow, name: string, now: Time): InodeRow {
+    const { ino } = row;
+    const quota = change.quotas.effective(above.quota);
+    // A file counts in only one quota, and EXDEV makes programs such as mv copy it. An unnamed file joins the quota of its first name.
+    if (row.links > 0 && change.quotas.effective(row.quota) !== quota) refuse('EXDEV', 'all names of a file must be in the same quota');
+    const flags = row.links > 0 ? row.flags | INODE_HAD_NAMES : row.flags;
+    const first = row.links === 0 ? { parent: above.ino, cookie: above.nextCookie } : {};
+    const linked = changedInode(row, { links: row.links + 1, ctime: now, quota, flags, ...first });
+    change.putInode(linked);
+    if (row.links === 0) change.delete(orphanKey(ino));
+    change.putDirent(above.ino, name, { ino, type: fileType(row.mode), cookie: above.nextCookie });
+    change.putInode(grown(above, 1, 0, now, above.nextCookie + 1));
+    change.onCommit(() => {
+      const active = this.#activeInodes.get(ino);
+      if (active !== undefined) active.linkable = false;
+      this.#activeInodes.remember(ino);
+    });
+    return linked;
+  }
+
+  unlink(parent: Ino, name: string): Awaitable<Committed<void>> {
+    return this.#changeIn(parent, (change, above, now) => this.unlinkIn(change, above, name, now));
+  }
+
+  /** Works like `unlink`, in the caller's transaction. */
+  unlinkIn(change: MetadataTransaction, above: InodeRow, name: string, now: Time): Awaitable<void> {
+    return when(entry(change, above.ino, name), (dirent) => {
+      if (dirent.type === S_IFDIR) refuse('EISDIR', 'is a directory');
+      change.deleteDirent(above.ino, name, dirent);
+      change.putInode(grown(above, -1, 0, now));
+      return when(target(change, dirent), (row) => this.dropLink(change, row, now));
+    });
+  }
+
+  rmdir(parent: Ino, name: string): Awaitable<Committed<void>> {
+    return this.#changeIn(parent, (change, above, now) => this.rmdirIn(change, above, name, now));
+  }
+
+  /** Works like `rmdir`, in the caller's transaction. */
+  rmdirIn(change: MetadataTransaction, above: InodeRow, name: string, now: Time): Awaitable<void> {
+    return when(entry(change, above.ino, name), (dirent) => {
+      if (dirent.type !== S_IFDIR) refuse('ENOTDIR', 'not a directory');
+      checkNotBucket(this.#metadataStore.buckets, dirent.ino);
+      return when(checkEmpty(change, dirent.ino), () => {
+        change.deleteDirent(above.ino, name, dirent);
+        change.putInode(grown(above, -1, -1, now));
+        return when(target(change, dirent), (row) => this.#activeInodes.remove(change, changedInode(row, { ctime: now })));
+      });
+    });
+  }
+
+  /** Removes one link from an inode other than a directory. */
+  dropLink(change: MetadataTransaction, row: InodeRow, now: Time): Awaitable<void> {
+    const left = changedInode(row, { links: row.links - 1, ctime: now });
+    if (left.links === 0 && change.unlinked === undefined) return this.#activeInodes.unlinked(change, left);
+    if (left.links === 0) change.unlinked?.add(left.ino);
+    change.putInode(left.links === 0 ? left : changedInode(left, { flags: left.flags | INODE_HAD_NAMES }));
+  }
+
+  /**
+   * Returns the row of an inode that must be a directory.
+   * @throws OperatingError ESTALE, ENOTDIR
+   */
+  check(ino: Ino): Awaitable<InodeRow> {
+    return when(this.#activeInodes.row(ino), checkType);
+  }
+
+  /** Passes the entries after `offset` to `room` until that returns false. */
+  list(ino: Ino, offset: number, plus: boolean, room: (entry: DirectoryEntry) => boolean): Awaitable<void> {
+    return when(this.check(ino), ({ parent }) => {
+      const dots: [number, string, Ino][] = [
+        [COOKIE_SELF, '.', ino],
+        [COOKIE_PARENT, '..', parent],
+      ];
+      for (const [cookie, name, dotIno] of dots) {
+        if (offset >= cookie) continue;
+        if (!room({ ino: dotIno, name, type: S_IFDIR, nextOffset: cookie, attributes: undefined })) return;
+      }
+      // A program can seek to any offset, and nothing follows the largest one.
+      return offset === Number.MAX_SAFE_INTEGER ? undefined : this.#listBehind(ino, Math.max(offset, COOKIE_PARENT), plus, room);
+    });
+  }
+
+  /** A damaged inode row must not hide the rest of its directory. A caller that asks for that inode alone gets the error. */
+  #listed(ino: Ino): Awaitable<InodeRow | typeof DAMAGED | undefined> {
+    try {
+      const inode = this.#metadataStore.inode(ino);
+      return inode instanceof Promise ? inode.catch(damaged) : inode;
+    } catch (error) {
+      return damaged(error);
+    }
+  }
+
+  #listBehind(ino: Ino, offset: number, plus: boolean, room: (entry: DirectoryEntry) => boolean): Awaitable<void> {
+    let after = offset;
+    let rows: readonly Row[] = [];
+    let at = 0;
+    let more = true;
+    let limit = LIST_ROWS_MIN;
+    return repeat(() => {
+      const row = rows[at++];
+      if (row === undefined)
+        return (
+          more &&
+          when(this.#metadataStore.index.scan(orderRange(ino, after, limit)), (found) => {
+            rows = found;
+            at = 0;
+            more = found.length === limit;
+            limit = Math.min(2 * limit, LIST_ROWS_MAX);
+            return true;
+          })
+        );
+      after = parseOrderKey(row.key).cookie;
+      const { ino: listed, name, type } = decodeOrder(row.value);
+      if (!plus) return room({ ino: listed, name, type, nextOffset: after, attributes: undefined });
+      return when(this.#listed(listed), (inode) => {
+        // The inode was removed since the scan, but another one may have taken its place.
+        if (inode === undefined)
+          return when(this.#metadataStore.dirent(ino, name), (now) => {
+            if (now?.cookie !== after || now.ino === listed) return true;
+            return room({ ino: now.ino, name, type: now.type, nextOffset: after, attributes: undefined });
+          });
+        const attributes = inode === DAMAGED ? undefined : this.#attributes(inode);
+        const taken = room({ ino: listed, name, type, nextOffset: after, attributes });
+        if (taken && attributes !== undefined) this.#activeInodes.remember(listed);
+        return taken;
+      });
+    });
+  }
+}
+
+/** Returns a directory's row after it gained or lost entries and subdirectories. */
+export function grown(row: InodeRow, entries: number, subdirectories: number, now: Time, nextCookie = row.nextCookie): InodeRow {
+  const draft = draftOf(row);
+  draft.size += entries;
+  draft.links += subdirectories;
+  draft.mtime = draft.ctime = now;
+  draft.nextCookie = nextCookie;
+  return draft;
+}
+
+/** Returns the row of a new inode. Its owner, group, mode and ACLs follow from the caller and the directory `above`. */
+export function fresh(
+  change: MetadataTransaction,
+  above: InodeRow,
+  defaultAcl: Acl | undefined,
+  mode: number,
+  caller: Caller,
+  now: Time,
+  ino = change.newIno(),
+): InodeDraft {
+  const isDir = isDirectory(mode);
+  const inherits = (above.mode & S_ISGID) !== 0;
+  const made = fileType(mode) === S_IFLNK ? { mode, flags: 0 } : inherit(change, defaultAcl, ino, mode, caller);
+  const contexts = caller.contexts ?? [];
+  for (const { name, value } of contexts) change.put(xattrKey(ino, name), encodeBytes(value));
+  const row = emptyInode(ino, isDir && inherits ? made.mode | S_ISGID : made.mode, now);
+  if (!isDir) row.links = 1;
+  row.uid = caller.uid;
+  row.gid = inherits ? above.gid : caller.gid;
+  row.flags = made.flags | (contexts.length > 0 ? INODE_HAS_XATTRS : 0) | (isDir || isRegular(mode) ? above.flags & INODE_CLASS_MASK : 0);
+  row.quota = above.quota === 0 ? 0 : change.quotas.effective(above.quota);
+  return row;
+}
+
+/** Returns the default ACL that applies to a new inode in this directory. None applies to a symbolic link. */
+export function defaultAclOf(change: MetadataTransaction, above: InodeRow, mode: number): Awaitable<Acl | undefined> {
+  return (above.flags & INODE_HAS_XATTRS) === 0 || fileType(mode) === S_IFLNK ? undefined : readDefaultAcl(change, above.ino);
+}
+
+function readDefaultAcl(change: MetadataTransaction, ino: Ino): Awaitable<Acl | undefined> {
+  return when(change.get(xattrKey(ino, DEFAULT_ACL)), (value) =>
+    value === undefined ? undefined : decodeAcl(decodeBytes(value, 'xattr')),
+  );
+}
+
+/** Writes the inherited ACLs and returns the mode. Without a default ACL, the umask applies. */
+function inherit(
+  change: MetadataTransaction,
+  defaultAcl: Acl | undefined,
+  ino: Ino,
+  mode: number,
+  { umask = 0 }: Caller,
+): { mode: number; flags: number } {
+  if (defaultAcl === undefined) return { mode: mode & ~(umask & 0o777), flags: 0 };
+  const inherited = inheritedAcl(defaultAcl, mode);
+  const rows = [
+    ...(isPlain(inherited.acl) ? [] : [[ACCESS_ACL, inherited.acl] as const]),
+    ...(isDirectory(mode) ? [[DEFAULT_ACL, defaultAcl] as const] : []),
+  ];
+  for (const [name, acl] of rows) change.put(xattrKey(ino, name), encodeBytes(encodeAcl(acl)));
+  return { mode: inherited.mode, flags: rows.length > 0 ? INODE_HAS_XATTRS : 0 };
+}

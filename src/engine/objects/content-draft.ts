@@ -1,0 +1,344 @@
+/**
+ * Collects the content of a new object or part. Each blob becomes an extent of an inode without a name. That inode is an orphan, so the
+ * next daemon frees it after a crash (I10). It counts in no quota until it is published. A small object needs no such inode: its bytes stay
+ * in memory, and the transaction that publishes it writes them inline.
+ *
+ *   write, append, share ──▶ seal ──▶ take (in the publishing transaction) ──▶ close
+ */
+import { Buffer } from 'node:buffer';
+import type { NamespaceParts } from '../namespace/parts.js';
+import { assert } from '../../base/assert.js';
+import type { Clock } from '../../base/async/clock.js';
+import { asOperatingError, ignoreFailure, refuse, type OperatingError } from '../../base/errors.js';
+import { CHANGE_STEP_BYTES, CHANGE_STEP_ROWS } from '../../base/limits.js';
+import { keyAfter } from '../../metadata/index/kv/keys.js';
+import { classOf, withClass } from '../../metadata/index/schema/class-rows.js';
+import { sliceExtent, type Extent } from '../../metadata/index/schema/extent-row.js';
+import {
+  changedInode,
+  type InodeRow,
+  INODE_APPEND_ONLY,
+  INODE_HAS_XATTRS,
+  INODE_IMMUTABLE,
+  INODE_CLASS_MASK,
+  UNCHARGED,
+} from '../../metadata/index/schema/inode-row.js';
+import { objectKey, objectPartsKey } from '../../metadata/index/schema/object-rows.js';
+import { orphanKey, parseXattrKey, xattrKey, xattrRange } from '../../metadata/index/schema/tables.js';
+import { encodeNumber } from '../../metadata/index/schema/work-rows.js';
+import { allocateInode, isPackable, withExtents } from '../namespace/inodes/inode-writer.js';
+import type { RemoteContent } from '../../data/storage/api/direct.js';
+import type { Storage, StoredBlob } from '../../data/storage/api/storage.js';
+import type { Activity } from '../namespace/api/activity.js';
+import { S_IFREG } from '../namespace/api/modes.js';
+import type { Draft, ObjectReader, OwnDraft, Owner } from '../namespace/api/object-store.js';
+import { extentsToCopy } from '../namespace/files/ranges.js';
+import type { ActiveInode } from '../namespace/inodes/active-inode.js';
+import { OBJECT_DIRECT_BYTES_MIN } from './limits.js';
+import type { MetadataTransaction } from '../namespace/transactions/metadata-transaction.js';
+import type { WriteBack } from '../namespace/write/write-back.js';
+import type { DraftBuffers } from './draft-buffers.js';
+import { summaryOf } from './key-lookup.js';
+import { OpenObject } from './open-object.js';
+
+export interface DraftOptions extends Pick<NamespaceParts, 'metadataStore' | 'activeInodes' | 'writer' | 'packer' | 'epoch'> {
+  readonly activity: Pick<Activity, 'during'>;
+  readonly storage: Pick<Storage, 'smallBytesMax'>;
+  readonly writeBack: Pick<WriteBack, 'room'>;
+  readonly buffers: DraftBuffers;
+  readonly clock: Pick<Clock, 'now' | 'yield'>;
+}
+
+export class ContentDraft implements OwnDraft {
+  size = 0;
+  /** The class in which the blobs are stored. It must be set before the first write. */
+  storageClass = 0;
+  /** The same, if the client has chosen it. */
+  chosenClass: number | undefined;
+  /** The sender of a part, in whose quotas it counts. */
+  owner: Owner | undefined;
+  /** Is called when the draft is first closed. */
+  onClose: (() => void) | undefined;
+  readonly #options: DraftOptions;
+  readonly #expectedBytes: number;
+  /** Holds the inode, once there is one. */
+  #active: ActiveInode | undefined;
+  /** The last `#filled` bytes of the content. */
+  #buffer: Buffer | undefined;
+  #filled = 0;
+  /** True once the draft takes its buffers from `DraftBuffers`. */
+  #pooled = false;
+  /** Ends when all earlier blobs are stored. It never rejects. */
+  #storing: Promise<void> = Promise.resolve();
+  #failure: OperatingError | undefined;
+
+  constructor(options: DraftOptions, expectedBytes: number | undefined) {
+    this.#options = options;
+    this.#expectedBytes = expectedBytes ?? Infinity;
+  }
+
+  /** True if nothing was written or shared. */
+  get isEmpty(): boolean {
+    return this.size === 0;
+  }
+
+  async write(data: Uint8Array): Promise<void> {
+    assert(this.size + data.length <= this.#expectedBytes, 'a draft gets no more bytes than were announced');
+    for (let at = 0; at < data.length;) {
+      const buffer = (this.#buffer ??= this.#newBuffer());
+      const bytes = Math.min(data.length - at, buffer.length - this.#filled);
+      buffer.set(data.subarray(at, at + bytes), this.#filled);
+      at += bytes;
+      this.#filled += bytes;
+      this.size += bytes;
+      if (this.#pooled && this.#filled === buffer.length) await this.#storeBuffer(buffer);
+    }
+  }
+
+  async append(data: Uint8Array, isLast: boolean): Promise<void> {
+    assert(this.size + data.length <= this.#expectedBytes && this.#buffer === undefined, 'a draft gets the announced bytes in one way');
+    await this.#stored();
+    const offset = this.size;
+    this.size += data.length;
+    if (isLast && data.length < this.#options.storage.smallBytesMax) [this.#buffer, this.#filled] = [Buffer.from(data), data.length];
+    else this.#storing = this.#store(data, offset);
+    await this.#stored();
+  }
+
+  async appendFrom(content: RemoteContent): Promise<boolean> {
+    const { writer, writeBack } = this.#options;
+    assert(this.size + content.length <= this.#expectedBytes && this.#buffer === undefined, 'a draft gets the announced bytes in order');
+    await this.#stored();
+    const offset = this.size;
+    this.#storing = this.#attempt(async () => {
+      await writeBack.room(content.length, this.storageClass);
+      const stored = await writer.storeFrom(content, this.storageClass);
+      if (stored === undefined) return;
+      await this.#register(stored, offset, content.length);
+      this.size += content.length;
+    });
+    await this.#stored();
+    return this.size > offset;
+  }
+
+  #newBuffer(): Buffer {
+    const { storage, buffers } = this.#options;
+    if (this.#expectedBytes < storage.smallBytesMax) return Buffer.allocUnsafe(this.#expectedBytes);
+    if (!this.#pooled) buffers.join();
+    this.#pooled = true;
+    return buffers.take(this.#expectedBytes - this.size);
+  }
+
+  async #storeBuffer(buffer: Buffer): Promise<void> {
+    const { buffers } = this.#options;
+    await this.#stored();
+    const data = buffer.subarray(0, this.#filled);
+    const offset = this.size - data.length;
+    this.#buffer = undefined;
+    this.#filled = 0;
+    this.#storing = this.#store(data, offset).finally(() => {
+      buffers.give(buffer);
+    });
+    if (!buffers.plenty) await this.#stored();
+  }
+
+  #store(data: Uint8Array, offset: number): Promise<void> {
+    return this.#attempt(() => this.#storeBlob(data, offset));
+  }
+
+  #attempt(work: () => Promise<void>): Promise<void> {
+    return Promise.resolve(this.#options.activity.during(work)).catch((error: unknown) => {
+      this.#failure = asOperatingError(error);
+    });
+  }
+
+  async #stored(): Promise<void> {
+    await this.#storing;
+    if (this.#failure !== undefined) throw this.#failure;
+  }
+
+  async #storeBlob(data: Uint8Array, offset: number): Promise<void> {
+    const { writer, writeBack } = this.#options;
+    await writeBack.room(data.length, this.storageClass);
+    const stored = await writer.store(data, this.storageClass, offset + data.length >= OBJECT_DIRECT_BYTES_MIN);
+    await this.#register(stored, offset, data.length);
+  }
+
+  async #register(stored: StoredBlob, offset: number, bytes: number): Promise<void> {
+    const { writer, metadataStore } = this.#options;
+    const { blob } = stored.location;
+    try {
+      await metadataStore.change(async (change) => {
+        change.registerBlob(blob);
+        const extent = { kind: 'blob', offset, bytes, blob, blobOffset: 0 } as const;
+        this.#append(change, await this.#inode(change), [extent], offset + bytes);
+      });
+    } catch (error) {
+      await writer.abandon(stored);
+      throw error;
+    }
+  }
+
+  async share(source: ObjectReader, start: number, end: number): Promise<void> {
+    if (source instanceof OpenObject)
+      return this.shareInode(async (change) => source.unchanged(await change.inode(source.row.ino)), start, end);
+    // The source is in another partition's range of a split bucket.
+    for await (const piece of source.read(start, end)) await this.write(piece);
+  }
+
+  /** Fills an empty draft with extents whose blobs the caller holds. */
+  async fillWith(extents: readonly Extent[], size: number): Promise<void> {
+    for (const left = [...extents]; left.length > 0;) {
+      const step = left.splice(0, Math.min(CHANGE_STEP_ROWS, left.findIndex(({ kind }) => kind === 'inline') + 1 || Infinity));
+      await this.#options.metadataStore.change(async (change) => this.#append(change, await this.#inode(change), step, size));
+    }
+    this.size = size;
+  }
+
+  /** Returns the inode of a sealed draft if it has one, and the bytes that are only in memory. */
+  contents(): { readonly row: InodeRow | undefined; readonly tail: Extent[] } {
+    const data = this.#buffer?.subarray(0, this.#filled);
+    return {
+      row: this.#active?.row,
+      tail: data?.length ? [{ kind: 'inline', offset: this.size - data.length, bytes: data.length, data }] : [],
+    };
+  }
+
+  /**
+   * Appends a range of another inode, in bounded steps.
+   * @param source returns that inode's row in each step, and throws if its content has changed
+   */
+  async shareInode(source: (change: MetadataTransaction) => Promise<InodeRow>, start: number, end: number): Promise<void> {
+    const { metadataStore, writeBack, clock } = this.#options;
+    assert(this.#filled === 0, 'written bytes do not precede shared ones');
+    await writeBack.room();
+    const shift = this.size - start;
+    for (let at = start; at < end; await clock.yield()) {
+      const from = at;
+      ({ value: at } = await metadataStore.change(async (change) => {
+        const run = await extentsToCopy(change, await source(change), from, end);
+        const extents = run.extents.map((extent) => {
+          const part = sliceExtent(extent, Math.max(extent.offset, from), Math.min(extent.offset + extent.bytes, run.end));
+          return { ...part, offset: part.offset + shift };
+        });
+        this.#append(change, await this.#inode(change), extents, run.end + shift);
+        return run.end;
+      }));
+    }
+    this.size += end - start;
+  }
+
+  /**
+   * Fills an empty draft with a file's content, extended attributes and S3 checksum, in bounded steps.
+   * @param source see `shareInode`
+   */
+  async copyFile(file: InodeRow, source: (change: MetadataTransaction) => Promise<InodeRow>): Promise<void> {
+    const { metadataStore, clock } = this.#options;
+    this.storageClass = classOf(file);
+    await this.shareInode(source, 0, file.size);
+    if (file.etag !== '')
+      await metadataStore.change(async (change) => {
+        await source(change);
+        const row = changedInode(await this.#inode(change), { etag: file.etag });
+        change.putInode(row);
+        for (const keyOf of [objectKey, objectPartsKey]) {
+          const value = await change.get(keyOf(file.ino));
+          if (value !== undefined) change.put(keyOf(row.ino), value);
+        }
+      });
+    const range = xattrRange(file.ino);
+    const step = async (change: MetadataTransaction, start: Uint8Array): Promise<Uint8Array | undefined> => {
+      await source(change);
+      const rows = await change.scan({ ...range, start });
+      if (rows.length === 0) return undefined;
+      const row = await this.#inode(change);
+      change.putInode(changedInode(row, { flags: row.flags | INODE_HAS_XATTRS }));
+      for (const [at, { key, value }] of rows.entries()) {
+        change.put(xattrKey(row.ino, parseXattrKey(key).name), value);
+        if (change.entryBytes > CHANGE_STEP_BYTES || at === range.limit - 1) return keyAfter(key);
+      }
+      return undefined;
+    };
+    for (let next = (file.flags & INODE_HAS_XATTRS) === 0 ? undefined : range.start; next !== undefined; await clock.yield()) {
+      const start: Uint8Array = next;
+      next = (await metadataStore.change((change) => step(change, start))).value;
+    }
+  }
+
+  /** Works like `take` after `copyFile`. The copy has the attributes, version, S3 lock and ETag of `file`, but no flag of chattr(1). */
+  async takeCopy(change: MetadataTransaction, file: InodeRow): Promise<InodeRow> {
+    const { ino, allocatedBytes, generation, flags: copied } = await this.take(change);
+    const flags = (file.flags & ~(INODE_HAS_XATTRS | INODE_IMMUTABLE | INODE_APPEND_ONLY)) | (copied & ~INODE_CLASS_MASK);
+    const etag = file.etag || summaryOf('', file).etag;
+    return changedInode(
+      { ...file, ino },
+      { links: 0, allocatedBytes, generation, flags, etag, quota: change.quotas.effective(file.quota) },
+    );
+  }
+
+  /** Stores all that does not fit in the publishing transaction. */
+  async seal(): Promise<void> {
+    if (this.#buffer !== undefined && this.#filled >= this.#options.storage.smallBytesMax) await this.#storeBuffer(this.#buffer);
+    await this.#stored();
+    await this.#options.writeBack.room();
+  }
+
+  /** Returns the inode with the whole content. It has no link yet, so the transaction must give it one. */
+  async take(change: MetadataTransaction): Promise<InodeRow> {
+    const row = this.#active === undefined ? this.#newInode(change) : await this.#inode(change);
+    if (this.#active !== undefined) change.delete(orphanKey(row.ino));
+    return this.#append(change, row, this.contents().tail, this.size);
+  }
+
+  async #inode(change: MetadataTransaction): Promise<InodeRow> {
+    const { activeInodes, epoch } = this.#options;
+    if (this.#active !== undefined) return (await change.inode(this.#active.ino)) ?? refuse('EIO', 'the inode of an upload is missing');
+    const row = this.#newInode(change);
+    change.put(orphanKey(row.ino), encodeNumber(epoch));
+    change.onCommit(() => {
+      this.#active = activeInodes.adopt(change.inodes.get(row.ino) ?? row);
+      this.#active.holds++;
+    });
+    return row;
+  }
+
+  #newInode(change: MetadataTransaction): InodeRow {
+    const row = allocateInode(change, S_IFREG | 0o600, 0, this.#options.clock.now());
+    row.writer = change.ownerQuotas.writerOf(UNCHARGED);
+    return withClass(row, this.storageClass);
+  }
+
+  #append(change: MetadataTransaction, row: InodeRow, extents: readonly Extent[], size: number): InodeRow {
+    const { packer } = this.#options;
+    const noteCopied = (ino: number, bytes: number): void => {
+      const fresh = extents.filter(isPackable).map((extent) => ({ offset: extent.offset, bytes: extent.bytes }));
+      if (row.allocatedBytes === 0) packer.note(bytes, { ino, generation: row.generation, extents: fresh, bytes });
+      else packer.noteCopied(ino, bytes);
+    };
+    const grown = changedInode(withExtents(change, row, extents, { noteCopied }), { size });
+    change.putInode(grown);
+    return grown;
+  }
+
+  async close(): Promise<void> {
+    const { buffers, activeInodes } = this.#options;
+    this.onClose?.();
+    this.onClose = undefined;
+    await this.#storing;
+    const [active, buffer, pooled] = [this.#active, this.#buffer, this.#pooled];
+    [this.#active, this.#buffer, this.#pooled] = [undefined, undefined, false];
+    if (pooled && buffer !== undefined) buffers.give(buffer);
+    if (pooled) buffers.leave();
+    if (active === undefined) return;
+    active.holds--;
+    // This removes the inode unless it has a link. If that fails, `ActiveInodes` tries again later.
+    await activeInodes.settle(active)?.catch(ignoreFailure);
+  }
+}
+
+/** Returns the draft, ready to be published. */
+export async function sealed(draft: Draft): Promise<ContentDraft> {
+  assert(draft instanceof ContentDraft, 'the draft is of this store');
+  await draft.seal();
+  return draft;
+}

@@ -1,0 +1,148 @@
+/** Finds the file of a key, and describes it. It never follows a symbolic link. The caller holds the lock of the `MetadataStore`. */
+import type { Awaitable } from '../../base/async/awaitable.js';
+import { refuse } from '../../base/errors.js';
+import { classOf } from '../../metadata/index/schema/class-rows.js';
+import type { DirentRow } from '../../metadata/index/schema/dirent-row.js';
+import {
+  INODE_APPEND_ONLY,
+  INODE_HIDDEN,
+  INODE_IMMUTABLE,
+  INODE_LEGAL_HOLD,
+  type InodeRow,
+  INODE_ORDINARY_PATH,
+} from '../../metadata/index/schema/inode-row.js';
+import { parseEtag } from '../../metadata/index/schema/object-rows.js';
+import { toMs } from '../namespace/api/locks.js';
+import { isDirectory, S_IFDIR, S_IFREG, S_ISGID } from '../namespace/api/modes.js';
+import type { Ino } from '../namespace/api/namespace.js';
+import type { Bucket, ObjectAge, ObjectSummary, Owner } from '../namespace/api/object-store.js';
+import { ESCAPED_KEYS_DIRECTORY, escapedPathOf, pathOf, toText } from './keys.js';
+
+/** A transaction, or the committed state. */
+export interface TreeReader {
+  dirent(parent: Ino, name: string): Awaitable<DirentRow | undefined>;
+  inode(ino: Ino): Awaitable<InodeRow | undefined>;
+}
+
+/** How far a path exists. */
+export interface Walk {
+  readonly names: readonly string[];
+  /** The directories that hold `names`, one for each name, as far as they exist. The first is the bucket's. */
+  readonly parents: readonly Ino[];
+  /** The entry in the last of `parents`. Unless that is the path's last name, it is not a directory. */
+  readonly entry: DirentRow | undefined;
+}
+
+/** An object, and the path at which it is. */
+export interface Found extends Walk {
+  readonly entry: DirentRow;
+  readonly row: InodeRow;
+}
+
+export async function walk(tree: TreeReader, bucket: Ino, names: readonly string[]): Promise<Walk> {
+  const parents = [bucket];
+  for (let parent = bucket; ; parents.push(parent)) {
+    const entry = await tree.dirent(parent, names[parents.length - 1] ?? '');
+    if (entry?.type !== S_IFDIR || parents.length === names.length) return { names, parents, entry };
+    parent = entry.ino;
+  }
+}
+
+/** Returns true if the path is free, or leads to a file of this type. */
+export function takes({ names, parents, entry }: Walk, type: number): boolean {
+  return entry === undefined || (parents.length === names.length && entry.type === type);
+}
+
+async function objectAt(tree: TreeReader, path: Walk, type: number): Promise<Found | undefined> {
+  const { names, parents, entry } = path;
+  if (entry === undefined || !takes(path, type)) return undefined;
+  const row = (await tree.inode(entry.ino)) ?? refuse('EIO', `an entry points to inode ${entry.ino}, which does not exist`);
+  // A directory is a key only if it was put as one.
+  return type === S_IFDIR && row.etag === '' ? undefined : { names, parents, entry, row };
+}
+
+export async function findAtPath(tree: TreeReader, bucket: Ino, key: string): Promise<Found | undefined> {
+  const names = pathOf(bucket, key);
+  return names && objectAt(tree, await walk(tree, bucket, names), key.endsWith('/') ? S_IFDIR : S_IFREG);
+}
+
+export async function findEscaped(tree: TreeReader, bucket: Ino, key: string): Promise<Found | undefined> {
+  if ((await tree.dirent(bucket, ESCAPED_KEYS_DIRECTORY)) === undefined) return undefined;
+  return objectAt(tree, await walk(tree, bucket, escapedPathOf(key)), S_IFREG);
+}
+
+/** A key has both files only if the mount made the one at its path later, so that one counts. */
+export async function findObject(tree: TreeReader, bucket: Ino, key: string): Promise<Found | undefined> {
+  return (await findAtPath(tree, bucket, key)) ?? findEscaped(tree, bucket, key);
+}
+
+const hex = (value: number, digits: number): string => value.toString(16).padStart(digits, '0');
+
+function ageOf(row: InodeRow): ObjectAge {
+  const { flags, etag, btime, ctime, mtime } = row;
+  const isCurrent = (flags & INODE_HIDDEN) === 0;
+  const hasOpenLock = (flags & (INODE_LEGAL_HOLD | INODE_IMMUTABLE | INODE_APPEND_ONLY)) !== 0;
+  // S3 and a restore create a new inode for each content. Otherwise only the time of change bounds the age of the content.
+  // The copy of a file that a mount has written stores the ETag that `summaryOf` has derived.
+  const isNewInode =
+    isCurrent && etag !== '' && btime !== undefined && !(etag.endsWith('-1') && etag.startsWith(hex(btime.nanoseconds, 8)));
+  const sinceMs = !isNewInode
+    ? toMs(ctime)
+    : isDirectory(row.mode)
+      ? toMs(btime)
+      : Math.max(toMs(btime), Math.min(toMs(mtime), toMs(ctime)));
+  return { isCurrent, sinceMs, lockedUntilMs: hasOpenLock ? Infinity : row.lockedUntilMs, changed: ctime };
+}
+
+export function summaryOf(key: string, row: InodeRow): ObjectSummary {
+  const { etag: given, encryption } = parseEtag(row.etag);
+  // A directory's modification time changes with its entries, which are other objects.
+  if (isDirectory(row.mode))
+    return { key: toText(key), size: 0, etag: given, modified: row.btime ?? row.mtime, version: row.version, age: ageOf(row) };
+  // The suffix keeps clients from taking this for an MD5. The creation time distinguishes the files of different pools.
+  const etag = given === '' ? `${hex(row.btime?.nanoseconds ?? 0, 8)}${hex(row.ino, 12)}${hex(row.changes, 12)}-1` : given;
+  const summary = {
+    key: toText(key),
+    size: encryption?.size ?? row.size,
+    etag,
+    modified: row.mtime,
+    version: row.version,
+    age: ageOf(row),
+  };
+  return classOf(row) === 0 ? summary : { ...summary, storageClass: classOf(row) };
+}
+
+/** Returns the deepest directory that exists on the path of a key. */
+async function nearestDirectory(tree: TreeReader, bucket: Ino, key: string): Promise<InodeRow | undefined> {
+  const { parents } = await walk(tree, bucket, pathOf(bucket, key) ?? escapedPathOf(key));
+  return tree.inode(parents.at(-1) ?? bucket);
+}
+
+/** Returns the storage class that a new file with this key would inherit. */
+export async function classOfKey(tree: TreeReader, bucket: Ino, key: string): Promise<number> {
+  return classOf((await nearestDirectory(tree, bucket, key)) ?? { flags: 0 });
+}
+
+/** Returns the quota in which a new file with this key would count, or 0. */
+export async function quotaOfKey(tree: TreeReader, bucket: Ino, key: string): Promise<number> {
+  return (await nearestDirectory(tree, bucket, key))?.quota ?? 0;
+}
+
+/** A bucket may name the uid and gid of its files. They count in the quota of the user who writes them all the same. */
+export function ownerIn({ files }: Bucket, sender: Owner): Owner {
+  return files === undefined ? sender : { ...sender, uid: files.uid, gid: files.gid };
+}
+
+/** Returns the owner that a new file with this key would get. */
+export async function ownerOfKey(tree: TreeReader, bucket: Bucket, key: string, sender: Owner): Promise<Owner> {
+  const [owner, above] = [ownerIn(bucket, sender), await nearestDirectory(tree, bucket.directory, key)];
+  return above !== undefined && (above.mode & S_ISGID) !== 0 ? { ...owner, gid: above.gid } : owner;
+}
+
+/** Returns true if the mode of a version, or of a directory between it and the bucket, keeps other users out. */
+export async function isPrivate(tree: TreeReader, bucket: Ino, key: string, { mode, flags }: InodeRow): Promise<boolean> {
+  if ((mode & 0o004) === 0 || (flags & (INODE_HIDDEN | INODE_ORDINARY_PATH)) === INODE_HIDDEN) return true;
+  for (const ino of (await findAtPath(tree, bucket, key))?.parents.slice(1) ?? [])
+    if ((((await tree.inode(ino))?.mode ?? 0) & 0o001) === 0) return true;
+  return false;
+}

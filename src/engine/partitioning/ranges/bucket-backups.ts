@@ -1,0 +1,57 @@
+/** Finds the backups of this partition that a move of a bucket's keys concerns. */
+import type { KeySpan } from '../../../base/data/bucket-layout.js';
+import { isErrno } from '../../../base/errors.js';
+import type { Bucket } from '../../namespace/api/object-store.js';
+import { toBytes } from '../../objects/keys.js';
+import { ancestry } from '../../history/mirrors/admission.js';
+import { isRetained } from '../../history/mirrors/mirror-locks.js';
+import { rowAt } from '../../history/mirrors/tree-states.js';
+import type { RangeParts } from './parts.js';
+import { SpanRows } from './span-rows.js';
+
+export interface BackupScope {
+  readonly name: string;
+  readonly path: readonly string[];
+  readonly isScheduled: boolean;
+  /** It writes to a mirror in another pool, and not to a repository. */
+  readonly hasReplica: boolean;
+}
+
+/** Both are true if the backup's directory is the bucket's. */
+export interface BucketBackup extends BackupScope {
+  readonly holdsBucket: boolean;
+  readonly isInBucket: boolean;
+}
+
+/** Returns those that copy some of the bucket, or will once it has arrived as `/NAME`. */
+export async function backupsOf(
+  { metadataStore, objects }: RangeParts,
+  name: string,
+  all: readonly BackupScope[],
+): Promise<BucketBackup[]> {
+  const top = objects.buckets.get(name)?.directory;
+  const relation = async (path: readonly string[]): Promise<[holdsBucket: boolean, isInBucket: boolean]> => {
+    if (top === undefined) return [['', name].includes(path.join('/')), path[0] === name];
+    const row = await rowAt(metadataStore, path.map(toBytes)).catch((thrown: unknown) => {
+      if (!isErrno(thrown, 'ENOTDIR')) throw thrown;
+      return undefined;
+    });
+    if (row === undefined) return [false, false];
+    return [(await ancestry(metadataStore, top)).includes(row.ino), (await ancestry(metadataStore, row.ino)).includes(top)];
+  };
+  const found: BucketBackup[] = [];
+  for (const backup of all) {
+    const [holdsBucket, isInBucket] = await relation(backup.path);
+    if (holdsBucket || isInBucket) found.push({ ...backup, holdsBucket, isInBucket });
+  }
+  return found;
+}
+
+/** Whether keys of the span may be retained in compliance mode. With Object Lock, a client can retain one at any time during a move. */
+export async function mayBeRetained(parts: RangeParts, bucket: Bucket, span: KeySpan): Promise<boolean> {
+  if (bucket.objectLock) return true;
+  if (!parts.metadataStore.features.has('locks')) return false;
+  for await (const row of new SpanRows(parts, bucket.directory, span).files())
+    if (isRetained(row, parts.metadataStore.clockWatch.trustedMs)) return true;
+  return false;
+}

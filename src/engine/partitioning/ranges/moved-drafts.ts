@@ -1,0 +1,72 @@
+/** Lets the owner of a key publish content that another partition has stored, as when the key has moved during an upload. */
+import { refuse } from '../../../base/errors.js';
+import type { Extent } from '../../../metadata/index/schema/extent-row.js';
+import type { Draft, Owner } from '../../namespace/api/object-store.js';
+import type { SavedObject } from '../../namespace/api/snapshots.js';
+import { MOVE_BATCH_BYTES, MOVE_BATCH_RECORDS } from '../limits.js';
+import { ContentDraft, sealed } from '../../objects/content-draft.js';
+import { blobsOf, classNamed, localExtent, type RangeParts } from './parts.js';
+import { bytesOf } from './records.js';
+import { ExtentReader } from './span-reader.js';
+
+export interface MovedDraft {
+  readonly size: number;
+  readonly extents: readonly Extent[];
+  readonly storageClass: string;
+  readonly isClassChosen: boolean;
+  readonly owner: Owner | undefined;
+}
+
+/** Keeps the draft's blobs while `send` runs. @throws OperatingError EAGAIN if its extents do not fit in one message */
+export async function sendDraft<T>(parts: RangeParts, draft: Draft, send: (moved: MovedDraft) => Promise<T>): Promise<T> {
+  const [content, reader] = [await sealed(draft), new ExtentReader(parts)];
+  const { row, tail } = content.contents();
+  const extents: Extent[] = [];
+  let bytes = 0;
+  for await (const extent of row === undefined ? [] : reader.of(row))
+    if (extents.push(extent) > MOVE_BATCH_RECORDS || (bytes += bytesOf({ kind: 'extent', extent })) > MOVE_BATCH_BYTES)
+      refuse('EAGAIN', 'the key has moved to another partition');
+  const { size, storageClass, chosenClass, owner } = content;
+  const described = { size, owner, storageClass: parts.objects.classes.nameOf(storageClass), isClassChosen: chosenClass !== undefined };
+  const held = await reader.hold(extents);
+  return send({ ...described, extents: [...extents, ...tail] }).finally(() => held.close());
+}
+
+/** @param publish also gets the partitions that store the blobs */
+export async function receiveDraft<T>(
+  parts: RangeParts,
+  from: number,
+  { size, extents, storageClass, isClassChosen, owner }: MovedDraft,
+  publish: (draft: Draft, lenders: ReadonlySet<number>) => Promise<T>,
+): Promise<T> {
+  const number = classNamed(parts.objects.classes, storageClass);
+  const borrowed = await parts.loans.borrow(from, blobsOf(extents));
+  const draft = new ContentDraft(parts.objects.contentOptions, undefined);
+  Object.assign(draft, { storageClass: number, chosenClass: isClassChosen ? number : undefined, owner });
+  try {
+    await draft.fillWith(
+      extents.map((extent) => localExtent(extent, borrowed)),
+      size,
+    );
+    return await publish(draft, borrowed.lenders);
+  } finally {
+    await draft.close();
+    await borrowed.close();
+  }
+}
+
+/** Returns a draft that shares the data of an object in a snapshot. @throws OperatingError EAGAIN if a blob has just been repacked */
+export async function draftOf(parts: RangeParts, { extents, size, storageClass }: SavedObject): Promise<Draft> {
+  const all = await extents();
+  const [held, draft] = [await new ExtentReader(parts).hold(all), new ContentDraft(parts.objects.contentOptions, undefined)];
+  Object.assign(draft, { storageClass, chosenClass: storageClass === 0 ? undefined : storageClass });
+  try {
+    await draft.fillWith(all, size);
+    return draft;
+  } catch (thrown) {
+    await draft.close();
+    throw thrown;
+  } finally {
+    await held.close();
+  }
+}

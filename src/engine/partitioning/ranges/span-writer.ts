@@ -1,0 +1,60 @@
+/** Receives the records of one span. The partition does not own those keys yet, so no client sees them. Calls must not overlap. */
+import { CHANGE_STEP_BYTES, CHANGE_STEP_ROWS } from '../../../base/limits.js';
+import type { Bucket } from '../../namespace/api/object-store.js';
+import { blobsOf, localExtent, moveStep, type RangeParts } from './parts.js';
+import { RecordStep, type Cursor } from './record-step.js';
+import { bytesOf, extentsIn, type MovedRecord } from './records.js';
+
+export class SpanWriter {
+  /** The partitions that store the blobs of the records so far. */
+  readonly lenders = new Set<number>();
+  #cursor: Cursor = { ino: 0, orphan: 0 };
+
+  constructor(
+    private readonly parts: RangeParts,
+    readonly bucket: Bucket,
+    readonly from: number,
+  ) {}
+
+  /** @param nextId the sender's counter, above which the later versions, uploads and events of these keys must be numbered */
+  async add(records: readonly MovedRecord[], nextId: number): Promise<void> {
+    const { loans, writeBack, clock, objects } = this.parts;
+    await writeBack.room();
+    const borrowed = await loans.borrow(this.from, blobsOf(extentsIn(records)));
+    try {
+      for (const lender of borrowed.lenders) this.lenders.add(lender);
+      const left = records.map((record) =>
+        record.kind === 'extent' ? { ...record, extent: localExtent(record.extent, borrowed) } : record,
+      );
+      for (; left.length > 0; await clock.yield()) left.splice(0, await this.#step(left.slice(0, CHANGE_STEP_ROWS), nextId));
+    } finally {
+      objects.uploads.changed();
+      await borrowed.close();
+    }
+  }
+
+  /** Returns how many of the records it has written. */
+  #step(records: readonly MovedRecord[], nextId: number): Promise<number> {
+    return moveStep(this.parts, async (change, now) => {
+      if (nextId > change.counters.nextIno) change.counters = { ...change.counters, nextIno: nextId };
+      const step = new RecordStep(this.parts, this, change, now, { ...this.#cursor });
+      let written = 0;
+      for (const record of records) {
+        if (written > 0 && change.entryBytes + bytesOf(record) > CHANGE_STEP_BYTES) break;
+        await step.apply(record);
+        written++;
+      }
+      const cursor = await step.end();
+      change.onCommit(() => void (this.#cursor = cursor));
+      return written;
+    });
+  }
+
+  /** Removes an incomplete file. */
+  async close(): Promise<void> {
+    await moveStep(this.parts, async (change) => {
+      const row = await change.inode(this.#cursor.orphan);
+      if (row !== undefined) await this.parts.activeInodes.removeOrphan(change, row);
+    });
+  }
+}

@@ -1,0 +1,220 @@
+/**
+ * One pass over the extents. It collects the blobs that are due in batches, and finds all their extents. Each blob is then read and hashed,
+ * and either recorded as an original or replaced. The marks in the index say what is done, so a pass needs no cursor.
+ */
+import { LRUCache } from 'lru-cache';
+import type { BlobId } from '../../../base/data/ids.js';
+import { contentBytesOf, type Location } from '../../../base/data/location.js';
+import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
+import { pages } from '../../../metadata/index/kv/pages.js';
+import { FINISHED, type Copy } from '../../../metadata/index/schema/dedup-rows.js';
+import { ROOT_INO } from '../../../metadata/index/schema/inode-row.js';
+import { blobKey, parseBlobKey, tableRange, TABLES } from '../../../metadata/index/schema/tables.js';
+import { borrowersOf } from '../../namespace/content/kept-blobs.js';
+import { bytesOfSpans, without } from '../../namespace/content/saved-ranges.js';
+import { CONVERT_EXTENTS_MAX, CONVERT_SCAN_ROWS } from '../../namespace/limits.js';
+import { DEDUP_CACHE_MAX, DEDUP_SHARE_MIN } from '../limits.js';
+import { BlobBatch, blobUserOf, locationOf, type BlobUser } from '../../namespace/packing/blob-users.js';
+import { BlobReader, type ReadBlob } from './blob-reader.js';
+import type { HashTable } from './hash-table.js';
+import { Matcher, unmatched, type Hashed } from './matcher.js';
+import { Originals } from './originals.js';
+import { usersLeft, type DedupParts, type DedupRun, type Obstacle } from './parts.js';
+import { Replacements } from './replacements.js';
+import { Scope } from './scope.js';
+
+export class Pass {
+  readonly #scope: Scope;
+  readonly #originals: Originals;
+  readonly #matcher: Matcher;
+  readonly #reader: BlobReader;
+  /** By class. */
+  readonly #replacements = new Map<number, Replacements>();
+  /** The freed bytes at the last attempt to gain room. */
+  #reclaimedAt: number | undefined;
+  #hasReopened = false;
+
+  constructor(
+    private readonly parts: DedupParts,
+    private readonly table: HashTable,
+    private readonly run: DedupRun,
+  ) {
+    this.#scope = new Scope(parts.metadataStore);
+    this.#originals = new Originals(parts, run);
+    this.#matcher = new Matcher(table, this.#originals, run);
+    this.#reader = new BlobReader(parts, this.#scope);
+  }
+
+  async all(): Promise<void> {
+    const { directory = ROOT_INO, pause } = this.run;
+    if (directory !== ROOT_INO) await this.#scope.limitTo(directory, pause);
+    await this.#scan();
+    if (this.#hasReopened) await this.#scan();
+  }
+
+  async #scan(): Promise<void> {
+    const { directory = ROOT_INO, below } = this.run;
+    const first = await this.#plan(directory === ROOT_INO ? this.#allBlobs() : this.#blobsInScope());
+    if (first >= below) return;
+    const skipped = new LRUCache<BlobId, true>({ max: DEDUP_CACHE_MAX });
+    let batch = new BlobBatch(this.parts);
+    for await (const users of this.#extents(first))
+      for (const user of users) {
+        const { blob } = user.extent;
+        if (!batch.has(blob)) {
+          if (skipped.has(blob) || !(await this.#scope.includes(user.ino))) continue;
+          const location = await this.#due(blob);
+          if (location === undefined || (await this.#obstacleOf(location)) !== undefined) {
+            skipped.set(blob, true);
+            continue;
+          }
+          if (batch.isFull) {
+            await this.#examineAll(batch);
+            batch = new BlobBatch(this.parts);
+          }
+        }
+        await batch.add(blob);
+      }
+    await this.#examineAll(batch);
+  }
+
+  /** Yields pages of the extents whose blobs are older than the run, and not older than `first`. */
+  async *#extents(first: BlobId = 0): AsyncGenerator<BlobUser[]> {
+    const { metadataStore } = this.parts;
+    const { below, pause } = this.run;
+    for await (const rows of pages(metadataStore.index, tableRange(TABLES.extent, CONVERT_SCAN_ROWS), { yield: pause }))
+      yield rows.flatMap((row) => blobUserOf(metadataStore, row, (blob) => blob >= first && blob < below) ?? []);
+  }
+
+  async *#allBlobs(): AsyncGenerator<BlobId> {
+    const { metadataStore } = this.parts;
+    const range = { ...tableRange(TABLES.blob, CHANGE_STEP_ROWS), end: blobKey(this.run.below) };
+    for await (const rows of pages(metadataStore.index, range, { yield: this.run.pause }))
+      for (const { key } of rows)
+        try {
+          yield parseBlobKey(key);
+        } catch (error) {
+          metadataStore.skipDamaged('a blob', error);
+        }
+  }
+
+  /** A blob whose extents are far apart may be yielded again. */
+  async *#blobsInScope(): AsyncGenerator<BlobId> {
+    const seen = new LRUCache<BlobId, true>({ max: DEDUP_CACHE_MAX });
+    for await (const users of this.#extents())
+      for (const { ino, extent } of users) {
+        if (seen.has(extent.blob) || !(await this.#scope.includes(ino))) continue;
+        seen.set(extent.blob, true);
+        yield extent.blob;
+      }
+  }
+
+  /** Reports the size of the blobs that are due, and returns the lowest id among them. */
+  async #plan(blobs: AsyncIterable<BlobId>): Promise<BlobId> {
+    let [first, bytes] = [Infinity, 0];
+    for await (const blob of blobs) {
+      const location = await this.#due(blob);
+      if (location === undefined) continue;
+      const obstacle = await this.#obstacleOf(location);
+      if (obstacle === undefined) [first, bytes] = [Math.min(first, blob), bytes + contentBytesOf(location)];
+      // The first scan has counted what the second one must leave.
+      else if (!this.#hasReopened) this.#leave(location, obstacle);
+    }
+    this.run.onPlanned(bytes);
+    return first;
+  }
+
+  /** Returns the location of a blob that this run has yet to examine. */
+  async #due(blob: BlobId): Promise<Location | undefined> {
+    const { metadataStore } = this.parts;
+    const users = (await this.table.isDue(blob, this.run.number)) ? await usersLeft(metadataStore, blob) : 0;
+    return users === 0 || users > CONVERT_EXTENTS_MAX ? undefined : locationOf(metadataStore, blob);
+  }
+
+  async #obstacleOf(location: Location): Promise<Obstacle | undefined> {
+    if (!(await this.#originals.seemsHealthy(location))) return 'unhealthy';
+    return this.parts.metadataStore.classes.matches(location, undefined) ? undefined : 'changing';
+  }
+
+  #leave(location: Location, obstacle: Obstacle): void {
+    this.run.totals.leftBytes[obstacle] += contentBytesOf(location);
+  }
+
+  async #examineAll(batch: BlobBatch): Promise<void> {
+    const { totals, number, pause } = this.run;
+    for await (const read of this.#reader.each(await batch.users(pause))) {
+      const { location, hashed, isFinished, isUnreadable } = read;
+      if (isUnreadable) this.#leave(location, 'unhealthy');
+      if (hashed === undefined) await this.table.record(location.blob, isFinished ? FINISHED : number);
+      else await this.#examine(read, hashed);
+      totals.readBytes += hashed?.data.length ?? 0;
+      await pause(contentBytesOf(location));
+    }
+    for (const replacements of this.#replacements.values()) await replacements.apply();
+    this.#replacements.clear();
+  }
+
+  async #examine({ location, isFinished }: ReadBlob, hashed: Hashed): Promise<void> {
+    const { parts, table, run } = this;
+    const { blob, storageClass, users, spans, bytes, data } = hashed;
+    const waiting =
+      this.#replacements.get(storageClass) ?? new Replacements({ ...parts, table, originals: this.#originals }, run, storageClass);
+    const isWorthIt = (copies: readonly Copy[]): boolean => bytesOfSpans(copies) >= bytes * DEDUP_SHARE_MIN;
+    // A blob that another partition has borrowed would keep its space.
+    const isLent = parts.metadataStore.features.has('loans') && (await borrowersOf(parts.metadataStore.index, blob)).length > 0;
+    const found = await this.#matcher.propose(hashed, (copy) => waiting.keeps(copy));
+    const proposed = await this.#preferCompressed(location, found, waiting);
+    const duplicates = isLent || !isWorthIt(proposed) ? proposed : await this.#matcher.confirm(hashed, proposed);
+    const chunks = unmatched(hashed.chunks, duplicates);
+    if (isLent || !isWorthIt(duplicates)) return table.record(blob, isFinished ? FINISHED : run.number, chunks);
+
+    const unique = without(spans, duplicates);
+    const uniqueBytes = bytesOfSpans(unique);
+    const obstacle = waiting.refersTo(blob)
+      ? 'changing'
+      : uniqueBytes === 0 || run.dryRun
+        ? undefined
+        : await this.#lackOfRoom(storageClass, waiting.bytes + uniqueBytes);
+    // The unique chunks serve as originals at once, whether or not they move.
+    if (run.dryRun || obstacle !== undefined || chunks.length > 0) await table.record(blob, run.number, chunks);
+    if (run.dryRun) run.totals.freedBytes += Math.round(location.bytes * (1 - uniqueBytes / data.length));
+    else if (obstacle !== undefined) this.#leave(location, obstacle);
+    else {
+      waiting.add({ location, users, duplicates, unique, chunks, isFinished }, data);
+      this.#replacements.set(storageClass, waiting);
+      if (!waiting.isDue) return;
+      this.#replacements.delete(storageClass);
+      await waiting.apply();
+    }
+  }
+
+  /**
+   * Drops the uncompressed originals if they take more space than the whole examined blob. That blob becomes the original instead, and the
+   * others are examined again.
+   */
+  async #preferCompressed({ bytes }: Location, proposed: Copy[], waiting: Replacements): Promise<Copy[]> {
+    if (bytesOfSpans(proposed) <= bytes) return proposed;
+    const plain = new Set<BlobId>();
+    for (const blob of new Set(proposed.map((copy) => copy.blob))) {
+      const location = waiting.has(blob) ? undefined : await locationOf(this.parts.metadataStore, blob);
+      if (location !== undefined && location.bytes >= contentBytesOf(location)) plain.add(blob);
+    }
+    if (bytesOfSpans(proposed.filter(({ blob }) => plain.has(blob))) <= bytes) return proposed;
+    for (const blob of plain) await this.table.reopen(blob);
+    this.#hasReopened = true;
+    return proposed.filter(({ blob }) => !plain.has(blob));
+  }
+
+  /** Says why a new blob cannot be stored. On a full pool, the space of the blobs that were replaced so far is freed first. */
+  async #lackOfRoom(storageClass: number, bytes: number): Promise<Obstacle | undefined> {
+    const { storage, space } = this.parts;
+    const { freedBytes } = this.run.totals;
+    if (!storage.storesInFullAs(storageClass)) return 'unhealthy';
+    const hasRoom = (): boolean => space.freeBytesOf(storageClass) >= bytes + storage.blobBytesMax;
+    if (!hasRoom() && this.#reclaimedAt !== freedBytes) {
+      this.#reclaimedAt = freedBytes;
+      await space.reclaim();
+    }
+    return hasRoom() ? undefined : 'full';
+  }
+}

@@ -1,0 +1,180 @@
+/**
+ * The rows of snapshots. A snapshot stores nothing when it is taken. The first later change saves what it replaces: an entire row for the
+ * tables that traits.ts marks as saved, and a range of bytes for file contents. README.md has the layout and the rules.
+ */
+import { Buffer } from 'node:buffer';
+import type { Time } from '../../../base/async/clock.js';
+import { ByteReader, ByteWriter, DecodeError } from '../../../base/data/bytes.js';
+import type { Range, Row } from '../api/index-store.js';
+import { keyOf, KeyReader } from '../kv/keys.js';
+import { checkVersion } from './inode-row.js';
+import { TABLES } from './tables.js';
+import { decodeRow } from './values.js';
+
+const VERSION = 1;
+const SCHEDULED = 1;
+const DELETED = 2;
+const FULL = 4;
+const writer = new ByteWriter(256);
+
+/** Slots are the numbers from 1 to one less than this. A front end can fit a slot and an inode number in one number of 52 bits. */
+export const SNAPSHOT_SLOTS = 2 ** 14;
+
+export interface SnapshotRow {
+  /** Comes from the counter of inode numbers, so ids increase with time, and the snapshot has only inodes with lower numbers. */
+  readonly id: number;
+  /** No other snapshot has it. Slots are assigned in rotation, so it is long before one is used again. */
+  readonly slot: number;
+  readonly name: string;
+  readonly created: Time;
+  /** The snapshot cannot be deleted before this time, in seconds since 1970. */
+  readonly heldUntilSeconds: number;
+  /** True if a schedule took the snapshot. */
+  readonly scheduled: boolean;
+  /** True if the snapshot is deleted, and its saved rows and ranges are still being released. */
+  readonly deleted: boolean;
+  /** True if the snapshot holds all saved tables. One from before the feature `full-snapshots` holds only the tree. */
+  readonly full: boolean;
+}
+
+export const snapshotKey = (id: number): Buffer => keyOf(TABLES.snapshot).number(id).end();
+
+export function encodeSnapshot({ slot, name, created, heldUntilSeconds, scheduled, deleted, full }: SnapshotRow): Buffer {
+  writer.reset().u8(VERSION).varint(slot).text(name).varint(created.seconds).varint(created.nanoseconds).varint(heldUntilSeconds);
+  return writer.u8((scheduled ? SCHEDULED : 0) | (deleted ? DELETED : 0) | (full ? FULL : 0)).copy();
+}
+
+/** @throws DecodeError */
+export function decodeSnapshot({ key, value }: Row): SnapshotRow {
+  const parsed = new KeyReader(key);
+  const id = parsed.number();
+  parsed.end();
+  return decodeRow(value, 'snapshot', (reader) => {
+    const head = { id, slot: reader.varint(), name: reader.text(), created: { seconds: reader.varint(), nanoseconds: reader.varint() } };
+    const heldUntilSeconds = reader.varint();
+    const flags = reader.u8();
+    return {
+      ...head,
+      heldUntilSeconds,
+      scheduled: (flags & SCHEDULED) !== 0,
+      deleted: (flags & DELETED) !== 0,
+      full: (flags & FULL) !== 0,
+    };
+  });
+}
+
+export interface SnapshotTotals {
+  /** The slot of the last snapshot that was taken. */
+  readonly lastSlot: number;
+  /** The sum of the lengths of all saved extents. */
+  readonly savedBytes: number;
+}
+
+export const snapshotTotalsKey = (): Buffer => keyOf(TABLES.snapshotTotals).end();
+
+export function encodeSnapshotTotals({ lastSlot, savedBytes }: SnapshotTotals): Buffer {
+  return writer.reset().u8(VERSION).varint(lastSlot).varint(savedBytes).copy();
+}
+
+/** @throws DecodeError */
+export function decodeSnapshotTotals(value: Uint8Array): SnapshotTotals {
+  return decodeRow(value, 'snapshot totals', (reader) => ({ lastSlot: reader.varint(), savedBytes: reader.varint() }));
+}
+
+/** The row `key` as it was when the snapshot `id` was the newest. */
+export const savedRowKey = (key: Uint8Array, id: number): Buffer => keyOf(TABLES.savedRow).bytes(key).number(id).end();
+
+/** The saved rows of one key, from the snapshot `id` on. */
+export function savedRowRange(key: Uint8Array, id: number, limit: number): Range {
+  return { ...keyOf(TABLES.savedRow).bytes(key).range(limit), start: savedRowKey(key, id) };
+}
+
+export interface SavedRow {
+  readonly key: Buffer;
+  readonly id: number;
+  /** Undefined if the row did not exist. */
+  readonly value: Buffer | undefined;
+}
+
+export function encodeSavedRow(value: Uint8Array | undefined): Buffer {
+  return Buffer.concat([Buffer.of(VERSION, Number(value !== undefined)), value ?? Buffer.alloc(0)]);
+}
+
+/** @throws DecodeError */
+export function parseSavedRowKey(saved: Uint8Array): Omit<SavedRow, 'value'> {
+  const parsed = new KeyReader(saved);
+  const [key, id] = [parsed.bytes(), parsed.number()];
+  parsed.end();
+  return { key, id };
+}
+
+/** @throws DecodeError */
+export function decodeSavedRow(row: Row): SavedRow {
+  const { key, id } = parseSavedRowKey(row.key);
+  const reader = new ByteReader(row.value);
+  checkVersion(reader, VERSION, 'saved');
+  const exists = reader.u8();
+  if (exists > 1 || (exists === 0 && reader.remaining > 0)) throw new DecodeError('saved row of unknown kind');
+  return { key, id, value: exists === 0 ? undefined : reader.bytes(reader.remaining) };
+}
+
+/** Lists a saved row, or the saved ranges of a content (`savedRangesPrefix`), under its snapshot. Diffs and deletions read this table. */
+export const changeKey = (id: number, key: Uint8Array): Buffer => keyOf(TABLES.change).number(id).rest(key).end();
+
+/** The changes that are listed under the snapshots from `from` (inclusive) to `to` (exclusive). */
+export function changeRange(from: number, to: number, limit: number): Range {
+  return {
+    start: keyOf(TABLES.change).number(from).end(),
+    end: keyOf(TABLES.change).number(Math.min(to, Number.MAX_SAFE_INTEGER)).end(),
+    limit,
+  };
+}
+
+/** @throws DecodeError */
+export function parseChangeKey(key: Uint8Array): { id: number; key: Buffer } {
+  const parsed = new KeyReader(key);
+  return { id: parsed.number(), key: parsed.rest() };
+}
+
+/** The data of an inode's saved ranges is in the extent table, in this generation plus the snapshot's id. No file reaches it. */
+export const SAVED_GENERATION = 2 ** 52;
+/** A garbage row with this generation stands for the extended attributes of a removed inode, which are too large to save in one step. */
+export const XATTRS_GENERATION = SAVED_GENERATION - 1;
+
+/** A range of a content whose bytes at the time of a snapshot are saved. Where it has no saved extent, the file had a hole. */
+export interface SavedRange {
+  readonly ino: number;
+  readonly generation: number;
+  readonly id: number;
+  readonly start: number;
+  readonly end: number;
+}
+
+export const savedRangesPrefix = (ino: number, generation: number): Buffer => keyOf(TABLES.savedRange).number(ino).number(generation).end();
+
+/** Parses a prefix of saved ranges, or a key of the saved packable table. @throws DecodeError */
+export function parseContentKey(key: Uint8Array): { ino: number; generation: number } {
+  const parsed = new KeyReader(key);
+  const content = { ino: parsed.number(), generation: parsed.number() };
+  parsed.end();
+  return content;
+}
+
+export const savedRangeKey = ({ ino, generation, id, start }: Omit<SavedRange, 'end'>): Buffer =>
+  keyOf(TABLES.savedRange).number(ino).number(generation).number(id).number(start).end();
+
+export const encodeSavedRange = (end: number): Buffer => writer.reset().u8(VERSION).varint(end).copy();
+
+/** @throws DecodeError */
+export function decodeSavedRange({ key, value }: Row): SavedRange {
+  const parsed = new KeyReader(key);
+  const [ino, generation, id, start] = [parsed.number(), parsed.number(), parsed.number(), parsed.number()];
+  parsed.end();
+  const end = decodeRow(value, 'saved range', (reader) => reader.varint());
+  if (end <= start) throw new DecodeError('empty saved range');
+  return { ino, generation, id, start, end };
+}
+
+/** Marks saved extents, in this generation of the inode, that are inline and worth packing. */
+export const savedPackableKey = (ino: number, generation: number): Buffer =>
+  keyOf(TABLES.savedPackable).number(ino).number(generation).end();

@@ -1,0 +1,35 @@
+/** Reads all rows of a table with the decoder that its traits name. */
+import type { Clock } from '../../../base/async/clock.js';
+import { attempt, type DecodeError } from '../../../base/data/bytes.js';
+import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
+import { pages } from '../kv/pages.js';
+import { tableRange, TABLES } from './tables.js';
+import { type Decoded, decoderOf, type TableName } from './traits.js';
+
+type Source = Parameters<typeof pages>[0];
+
+/** @throws DecodeError */
+export async function* tableRows<Name extends TableName>(
+  from: Source,
+  table: Name,
+  clock?: Pick<Clock, 'yield'>,
+): AsyncGenerator<Decoded<Name>> {
+  for await (const rows of pages(from, tableRange(TABLES[table], CHANGE_STEP_ROWS), clock)) yield* rows.map(decoderOf(table));
+}
+
+/** Calls `use` for each row. It skips a damaged row, also if `use` finds the damage, and returns the last such error. */
+export async function loadTable<Name extends TableName>(
+  from: Source,
+  table: Name,
+  use: (row: Decoded<Name>) => unknown,
+  { clock, onDamage }: { clock?: Pick<Clock, 'yield'> | undefined; onDamage?: (error: DecodeError) => void } = {},
+): Promise<DecodeError | undefined> {
+  let last: DecodeError | undefined;
+  const damaged = (error: DecodeError): void => {
+    last = error;
+    onDamage?.(error);
+  };
+  for await (const rows of pages(from, tableRange(TABLES[table], CHANGE_STEP_ROWS), clock))
+    for (const row of rows) await attempt(() => use(decoderOf(table)(row)), damaged);
+  return last;
+}

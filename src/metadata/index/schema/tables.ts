@@ -1,0 +1,172 @@
+/**
+ * Defines the tables of the key space, and builds and parses their keys. README.md lists them. Tags are printable, so that a dump is
+ * readable. A tag is never reused with another meaning.
+ */
+import type { BlobId } from '../../../base/data/ids.js';
+import type { Range } from '../api/index-store.js';
+import { KeyReader, keyOf, parseKey } from '../kv/keys.js';
+import { XATTR_PAGE_ROWS } from '../limits.js';
+
+const tag = (letter: string): number => letter.charCodeAt(0);
+
+/** Table tags, the first byte of each key. */
+export const TABLES = {
+  sparseBlob: tag('!'),
+  spaceTotals: tag('$'),
+  blobUsage: tag('%'),
+  fragmentedWindow: tag('*'),
+  backReference: tag('>'),
+  unmeasuredBlob: tag('?'),
+  unmeasuredInode: tag('@'),
+  chunkHash: tag('#'),
+  examined: tag('='),
+  origin: tag('<'),
+  provider: tag('5'),
+  trustPolicy: tag('6'),
+  borrowed: tag('7'),
+  borrowedId: tag('8'),
+  lent: tag('9'),
+  accessKey: tag('A'),
+  bucket: tag('B'),
+  layout: tag('0'),
+  movedLink: tag('1'),
+  savedRange: tag('C'),
+  deletedUser: tag('D'),
+  endedUpload: tag('E'),
+  replica: tag('F'),
+  group: tag('G'),
+  snapshotTotals: tag('H'),
+  policy: tag('I'),
+  binding: tag('J'),
+  savedPackable: tag('K'),
+  objectParts: tag('L'),
+  upload: tag('M'),
+  snapshot: tag('N'),
+  object: tag('O'),
+  part: tag('P'),
+  received: tag('Q'),
+  role: tag('R'),
+  savedRow: tag('S'),
+  change: tag('T'),
+  user: tag('U'),
+  version: tag('V'),
+  versionLink: tag('X'),
+  lockedEntry: tag('W'),
+  queued: tag('Y'),
+  replication: tag('Z'),
+  target: tag('3'),
+  unannounced: tag('4'),
+  eventWalk: tag('2'),
+  storageClass: tag('a'),
+  blob: tag('b'),
+  counters: tag('c'),
+  dirent: tag('d'),
+  extent: tag('e'),
+  free: tag('f'),
+  garbage: tag('g'),
+  diskGroup: tag('h'),
+  inode: tag('i'),
+  job: tag('j'),
+  packable: tag('k'),
+  symlink: tag('l'),
+  endangered: tag('m'),
+  conversion: tag('n'),
+  order: tag('o'),
+  stagedBlob: tag('p'),
+  quota: tag('q'),
+  references: tag('r'),
+  setting: tag('s'),
+  quotaWalk: tag('t'),
+  writeBack: tag('u'),
+  diskOut: tag('v'),
+  classWalk: tag('w'),
+  xattr: tag('x'),
+  ownerQuota: tag('y'),
+  orphan: tag('z'),
+} as const;
+
+export const countersKey = (): Buffer => keyOf(TABLES.counters).end();
+
+export const inodeKey = (ino: number): Buffer => keyOf(TABLES.inode).number(ino).end();
+
+export const direntKey = (parent: number, name: string): Buffer => keyOf(TABLES.dirent).number(parent).restText(name).end();
+export const direntRange = (parent: number, limit: number): Range => keyOf(TABLES.dirent).number(parent).range(limit);
+
+export const orderKey = (parent: number, cookie: number): Buffer => keyOf(TABLES.order).number(parent).number(cookie).end();
+/** Entries of a directory with cookies greater than `after`. */
+export function orderRange(parent: number, after: number, limit: number): Range {
+  const all = keyOf(TABLES.order).number(parent).range(limit);
+  return { ...all, start: orderKey(parent, after + 1) };
+}
+export const parseOrderKey = (key: Uint8Array): { parent: number; cookie: number } => {
+  const reader = new KeyReader(key);
+  const parsed = { parent: reader.number(), cookie: reader.number() };
+  reader.end();
+  return parsed;
+};
+
+export const symlinkKey = (ino: number): Buffer => keyOf(TABLES.symlink).number(ino).end();
+
+export const xattrKey = (ino: number, name: string): Buffer => keyOf(TABLES.xattr).number(ino).restText(name).end();
+export const xattrRange = (ino: number, limit = XATTR_PAGE_ROWS): Range => keyOf(TABLES.xattr).number(ino).range(limit);
+export const parseXattrKey = (key: Uint8Array): { ino: number; name: string } => {
+  const reader = new KeyReader(key);
+  return { ino: reader.number(), name: reader.restText() };
+};
+
+export const extentKey = (ino: number, generation: number, offset: number): Buffer =>
+  keyOf(TABLES.extent).number(ino).number(generation).number(offset).end();
+/** Extents of one content whose offsets are `from` (inclusive) to `to` (exclusive, default: all). */
+export function extentRange(ino: number, generation: number, from: number, to: number | undefined, limit: number, reverse = false): Range {
+  const end = to === undefined ? keyOf(TABLES.extent).number(ino).number(generation).range(limit).end : extentKey(ino, generation, to);
+  return { start: extentKey(ino, generation, from), end, limit, reverse };
+}
+export const parseExtentKey = (key: Uint8Array): { ino: number; generation: number; offset: number } => {
+  const reader = new KeyReader(key);
+  const parsed = { ino: reader.number(), generation: reader.number(), offset: reader.number() };
+  reader.end();
+  return parsed;
+};
+
+export const blobKey = (blob: BlobId): Buffer => keyOf(TABLES.blob).number(blob).end();
+export const referencesKey = (blob: BlobId): Buffer => keyOf(TABLES.references).number(blob).end();
+export const endangeredKey = (blob: BlobId): Buffer => keyOf(TABLES.endangered).number(blob).end();
+/** Returns the blob id in a key of the blob, references or endangered table. */
+export const parseBlobKey: (key: Uint8Array) => BlobId = parseNumberKey;
+
+/** `serial` distinguishes the dropped locations of one blob: 0 is the entire blob, and 1 and up are places that a rebuild replaced. */
+export const freeKey = (blob: BlobId, serial: number): Buffer => keyOf(TABLES.free).number(blob).number(serial).end();
+export const freeRangeOfBlob = (blob: BlobId, limit: number, reverse = false): Range =>
+  keyOf(TABLES.free).number(blob).range(limit, reverse);
+export const parseFreeKey = (key: Uint8Array): { blob: BlobId; serial: number } =>
+  parseKey(key, (reader) => ({ blob: reader.number(), serial: reader.number() }));
+
+export const writeBackKey = (writeBackId: number): Buffer => keyOf(TABLES.writeBack).number(writeBackId).end();
+export const stagedBlobKey = (writeBackId: number, blob: BlobId): Buffer => keyOf(TABLES.stagedBlob).number(writeBackId).number(blob).end();
+export const stagedBlobRange = (writeBackId: number, limit: number): Range => keyOf(TABLES.stagedBlob).number(writeBackId).range(limit);
+export const parseStagedBlobKey = (key: Uint8Array): { writeBackId: number; blob: BlobId } =>
+  parseKey(key, (reader) => ({ writeBackId: reader.number(), blob: reader.number() }));
+
+export const orphanKey = (ino: number): Buffer => keyOf(TABLES.orphan).number(ino).end();
+export const packableKey = (ino: number): Buffer => keyOf(TABLES.packable).number(ino).end();
+export const garbageKey = (ino: number, generation: number): Buffer => keyOf(TABLES.garbage).number(ino).number(generation).end();
+export const parseGarbageKey = (key: Uint8Array): { ino: number; generation: number } =>
+  parseKey(key, (reader) => ({ ino: reader.number(), generation: reader.number() }));
+
+export const quotaKey = (quota: number): Buffer => keyOf(TABLES.quota).number(quota).end();
+/** A directory whose entries are still to be counted in a quota. */
+export const quotaWalkKey = (quota: number, ino: number): Buffer => keyOf(TABLES.quotaWalk).number(quota).number(ino).end();
+export const quotaWalkRange = (quota: number, limit: number): Range => keyOf(TABLES.quotaWalk).number(quota).range(limit);
+export const parseQuotaWalkKey = (key: Uint8Array): { quota: number; ino: number } =>
+  parseKey(key, (reader) => ({ quota: reader.number(), ino: reader.number() }));
+
+/** Returns the only number in a key of the inode, symlink, write-back, orphan, packable or quota table. */
+export function parseNumberKey(key: Uint8Array): number {
+  const reader = new KeyReader(key);
+  const value = reader.number();
+  reader.end();
+  return value;
+}
+
+/** All rows of a table, `limit` at a time. */
+export const tableRange = (table: (typeof TABLES)[keyof typeof TABLES], limit: number): Range => keyOf(table).range(limit);

@@ -1,0 +1,206 @@
+/**
+ * The rows that tell how much of each blob is in use, and by which extents. They are hints that follow from the extents: a wrong or missing
+ * one costs space or time, and never data. namespace/usage/README.md explains how they are kept.
+ */
+import * as v from 'valibot';
+import { ByteWriter, DecodeError } from '../../../base/data/bytes.js';
+import type { BlobId } from '../../../base/data/ids.js';
+import { integer, type Infer } from '../../../base/data/schemas.js';
+import type { Range, Row } from '../api/index-store.js';
+import { keyOf, parseKey } from '../kv/keys.js';
+import type { BlobExtent } from './extent-row.js';
+import { settingKey } from './pool-rows.js';
+import { parseNumberKey, TABLES } from './tables.js';
+import { decodeRow } from './values.js';
+
+const VERSION = 1;
+const writer = new ByteWriter(128);
+
+/** An extent in a blob, and the content that it belongs to. */
+export interface BackReference {
+  readonly ino: number;
+  readonly generation: number;
+  readonly extent: BlobExtent;
+}
+
+export function backReferenceKey(ino: number, generation: number, { blob, offset }: BlobExtent): Buffer {
+  return keyOf(TABLES.backReference).number(blob).number(ino).number(generation).number(offset).end();
+}
+
+export const backReferenceRange = (blob: BlobId, limit: number): Range => keyOf(TABLES.backReference).number(blob).range(limit);
+
+export function encodeBackReference({ bytes, blobOffset }: BlobExtent): Buffer {
+  return writer.reset().u8(VERSION).varint(bytes).varint(blobOffset).copy();
+}
+
+/** @throws DecodeError */
+export function decodeBackReference({ key, value }: Row): BackReference {
+  const { blob, ino, generation, offset } = parseKey(key, (reader) => ({
+    blob: reader.number(),
+    ino: reader.number(),
+    generation: reader.number(),
+    offset: reader.number(),
+  }));
+  const { bytes, blobOffset } = decodeRow(value, 'back reference', (reader) => ({ bytes: reader.varint(), blobOffset: reader.varint() }));
+  return { ino, generation, extent: { kind: 'blob', offset, bytes, blob, blobOffset } };
+}
+
+/**
+ * - `plain`: the blob is not compressed, no two extents overlap, and no older version or other partition has one. A transaction can
+ *   update the figures exactly.
+ * - `measured`: the figures are exact until the next change.
+ * - `outdated`: the blob waits to be measured.
+ */
+const USAGE_STATES = ['plain', 'measured', 'outdated'] as const;
+export type UsageState = (typeof USAGE_STATES)[number];
+
+/** Space on the disks, including parity. */
+export interface SpaceTotals {
+  readonly liveDiskBytes: number;
+  readonly historyDiskBytes: number;
+  /** The space that a repack would gain. */
+  readonly sparseDiskBytes: number;
+  /** The space of blobs that no extent uses any more, and that wait for an index backup. */
+  readonly keptDiskBytes: number;
+}
+
+export interface BlobUsage extends SpaceTotals {
+  readonly state: UsageState;
+  readonly storageClass: number;
+  readonly k: number;
+  readonly m: number;
+  readonly storedBytes: number;
+  readonly contentBytes: number;
+  /** The content that present files cover. */
+  readonly liveBytes: number;
+  /** The content that only snapshots and older versions cover. */
+  readonly historyBytes: number;
+  /** The content that other partitions cover. */
+  readonly elsewhereBytes: number;
+  /** The stored size that the blob would have if all its content compressed as the covered part does. By default it is `storedBytes`. */
+  readonly scaledBytes?: number | undefined;
+}
+
+const TOTALS_FIELDS = ['liveDiskBytes', 'historyDiskBytes', 'sparseDiskBytes', 'keptDiskBytes'] as const;
+const USAGE_FIELDS = [
+  'storageClass',
+  'k',
+  'm',
+  'storedBytes',
+  'contentBytes',
+  'liveBytes',
+  'historyBytes',
+  'elsewhereBytes',
+  ...TOTALS_FIELDS,
+] as const;
+
+export const usageKey = (blob: BlobId): Buffer => keyOf(TABLES.blobUsage).number(blob).end();
+
+export function encodeUsage(usage: BlobUsage): Buffer {
+  writer.reset().u8(VERSION).u8(USAGE_STATES.indexOf(usage.state));
+  for (const field of USAGE_FIELDS) writer.varint(usage[field]);
+  if (usage.scaledBytes !== undefined) writer.varint(usage.scaledBytes);
+  return writer.copy();
+}
+
+/** @throws DecodeError */
+export function decodeUsage(value: Uint8Array): BlobUsage {
+  return decodeRow(value, 'blob usage', (reader) => {
+    const state = USAGE_STATES[reader.u8()];
+    if (state === undefined) throw new DecodeError('the usage of a blob has an unknown state');
+    const usage = {
+      state,
+      storageClass: reader.varint(),
+      k: reader.varint(),
+      m: reader.varint(),
+      storedBytes: reader.varint(),
+      contentBytes: reader.varint(),
+      liveBytes: reader.varint(),
+      historyBytes: reader.varint(),
+      elsewhereBytes: reader.varint(),
+      liveDiskBytes: reader.varint(),
+      historyDiskBytes: reader.varint(),
+      sparseDiskBytes: reader.varint(),
+      keptDiskBytes: reader.varint(),
+    };
+    if (usage.k === 0 || usage.contentBytes === 0) throw new DecodeError('the usage of a blob has no size');
+    return reader.remaining > 0 ? { ...usage, scaledBytes: reader.varint() } : usage;
+  });
+}
+
+export const NO_SPACE: SpaceTotals = { liveDiskBytes: 0, historyDiskBytes: 0, sparseDiskBytes: 0, keptDiskBytes: 0 };
+
+/** @param sign -1 subtracts `more` */
+export function addTotals(sum: SpaceTotals, more: SpaceTotals, sign: 1 | -1 = 1): SpaceTotals {
+  return {
+    liveDiskBytes: sum.liveDiskBytes + sign * more.liveDiskBytes,
+    historyDiskBytes: sum.historyDiskBytes + sign * more.historyDiskBytes,
+    sparseDiskBytes: sum.sparseDiskBytes + sign * more.sparseDiskBytes,
+    keptDiskBytes: sum.keptDiskBytes + sign * more.keptDiskBytes,
+  };
+}
+
+export const sameTotals = (a: SpaceTotals, b: SpaceTotals): boolean => TOTALS_FIELDS.every((field) => a[field] === b[field]);
+
+export const spaceTotalsKey = (storageClass: number): Buffer => keyOf(TABLES.spaceTotals).number(storageClass).end();
+
+/** A negative total is written as 0. It is for `check` to repair. */
+export function encodeSpaceTotals(totals: SpaceTotals): Buffer {
+  writer.reset().u8(VERSION);
+  for (const field of TOTALS_FIELDS) writer.varint(Math.max(0, totals[field]));
+  return writer.copy();
+}
+
+/** @throws DecodeError */
+export function decodeSpaceTotals(value: Uint8Array): SpaceTotals {
+  return decodeRow(value, 'space totals', (reader) => ({
+    liveDiskBytes: reader.varint(),
+    historyDiskBytes: reader.varint(),
+    sparseDiskBytes: reader.varint(),
+    keptDiskBytes: reader.varint(),
+  }));
+}
+
+/** Returns the class and the totals in a row. @throws DecodeError */
+export const decodeSpaceTotalsRow = ({ key, value }: Row): [number, SpaceTotals] => [parseNumberKey(key), decodeSpaceTotals(value)];
+
+/** A blob that is worth repacking. Blobs of a lower rank gain more space for each byte that is copied. */
+export interface SparseBlob {
+  readonly storageClass: number;
+  readonly rank: number;
+  readonly blob: BlobId;
+}
+
+export function sparseBlobKey({ storageClass, rank, blob }: SparseBlob): Buffer {
+  return keyOf(TABLES.sparseBlob).number(storageClass).number(rank).number(blob).end();
+}
+
+/** @throws DecodeError */
+export function parseSparseBlobKey(key: Uint8Array): SparseBlob {
+  return parseKey(key, (reader) => ({ storageClass: reader.number(), rank: reader.number(), blob: reader.number() }));
+}
+
+export const unmeasuredBlobKey = (blob: BlobId): Buffer => keyOf(TABLES.unmeasuredBlob).number(blob).end();
+export const unmeasuredInodeKey = (ino: number): Buffer => keyOf(TABLES.unmeasuredInode).number(ino).end();
+
+/** An aligned range of one blob's size in a file, in which a small extent was written. */
+export interface FragmentedWindow {
+  readonly ino: number;
+  readonly generation: number;
+  readonly offset: number;
+}
+
+export function fragmentedWindowKey({ ino, generation, offset }: FragmentedWindow): Buffer {
+  return keyOf(TABLES.fragmentedWindow).number(ino).number(generation).number(offset).end();
+}
+
+/** This marker holds a `UsageSurvey` as JSON. */
+export const usageSurveyKey = (): Buffer => settingKey('.usage-survey');
+
+export const usageSurveySchema = v.object({
+  /** The last epoch whose daemon has kept these rows. */
+  epoch: integer(0),
+  /** The key, in hexadecimal, at which the comparison with the extents continues. It is null once the rows are complete. */
+  next: v.nullable(v.string()),
+});
+export type UsageSurvey = Infer<typeof usageSurveySchema>;

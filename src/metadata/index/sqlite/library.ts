@@ -1,0 +1,48 @@
+/** Finds the SQLite that native/sqlite.sh has built, and refuses any other. */
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+import { getEnvironmentData, isMainThread, setEnvironmentData } from 'node:worker_threads';
+import Database from 'better-sqlite3';
+import { crashOnBug } from '../../../base/errors.js';
+import { loadFailure } from '../../../base/native/load-native.js';
+import { packageRoot } from '../../../base/package-root.js';
+
+type Binding = Pick<Database.Options, 'nativeBinding'>;
+
+/** An installation by npm has the module here. A checkout and the Debian package have it in better-sqlite3's own folder. */
+const INSTALLED = join(packageRoot, 'native/sqlite/build/better_sqlite3.node');
+const KEY = 'ostraka-sqlite';
+
+// Two copies of SQLite in one process do not see each other's locks, so the main thread chooses for all threads.
+if (isMainThread) setEnvironmentData(KEY, existsSync(INSTALLED) ? { nativeBinding: INSTALLED } : {});
+
+/** It is undefined in a thread that the daemon of an earlier release has started after an upgrade. */
+export const binding = getEnvironmentData(KEY) as Binding | undefined;
+
+type Open = (path: string, options?: Database.Options) => Pick<Database.Database, 'pragma' | 'close'>;
+
+/** An SQLite without a cipher ignores a key, and would write plain text (I13). */
+export function hasCipher(open: Open): boolean {
+  const db = open(':memory:');
+  const cipher = db.pragma('cipher', { simple: true });
+  db.close();
+  return cipher !== undefined;
+}
+
+/** A directory can be opened but not read. Only an uncorrected SQLite believes that it has read the header. */
+function hidesReadErrors(open: Open): boolean {
+  try {
+    open(import.meta.dirname, { readonly: true }).close();
+    return true;
+  } catch (error) {
+    crashOnBug(error);
+    if (error instanceof Database.SqliteError && error.code.startsWith('SQLITE_IOERR')) return false;
+    throw error;
+  }
+}
+
+/** @throws OperatingError ENOENT unless this SQLite has the cipher and reports failed reads (I8) */
+export function verifyLibrary(open: Open): void {
+  const fault = !hasCipher(open) ? 'has no cipher' : hidesReadErrors(open) ? 'takes a failed read for a success' : undefined;
+  if (fault !== undefined) throw loadFailure('SQLite', new Error(`it is not Ostraka's own build, and ${fault}`));
+}

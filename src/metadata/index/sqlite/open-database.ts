@@ -1,0 +1,56 @@
+/** Opens an SQLite file, plain or encrypted. */
+import Database from 'better-sqlite3';
+import EncryptingDatabase from 'better-sqlite3-multiple-ciphers';
+import type { PoolKeys } from '../../../base/crypto/pool-keys.js';
+import { OperatingError } from '../../../base/errors.js';
+import { loadFailure } from '../../../base/native/load-native.js';
+import { nativeRows } from '../../../base/native/native-rows.js';
+import { binding, hasCipher, verifyLibrary } from './library.js';
+
+/**
+ * Returns the statements that make a new connection encrypt its pages. AEGIS-256 is authenticated, and uses the processor's AES
+ * instructions. The prefix "raw:" bypasses the library's derivation of a key from a passphrase.
+ */
+export function keyStatements(keys: PoolKeys): string {
+  return `PRAGMA cipher = 'aegis'; PRAGMA algorithm = 'aegis-256'; PRAGMA key = 'raw:${keys.derive('replica').toString('hex')}';`;
+}
+
+/** Opens a connection that has the functions of native/io/rows/. */
+export function openDatabase(path: string, options: Database.Options, keys?: PoolKeys): Database.Database {
+  const db = connect(path, options, keys !== undefined);
+  try {
+    if (keys !== undefined) db.exec(keyStatements(keys));
+    // The declared type lacks the second parameter, the entry point.
+    const load: (path: string, entry: string) => unknown = db.loadExtension.bind(db);
+    // Each entry point serves one copy of SQLite. After an upgrade, the new threads of a running daemon may have another than its old ones.
+    load(nativeRows().path, db instanceof Database ? 'ostraka_plain_init' : 'ostraka_encrypted_init');
+  } catch (error) {
+    db.close();
+    throw error;
+  }
+  return db;
+}
+
+const open = (path: string, options?: Database.Options): Database.Database => new Database(path, { ...options, ...binding });
+let verified = false;
+
+function openVerified(path: string, options: Database.Options, encrypted: boolean): Database.Database {
+  // Until its restart, the daemon of an earlier release keeps the library that it has loaded.
+  if (binding === undefined) return new (encrypted && !hasCipher(open) ? EncryptingDatabase : Database)(path, options);
+  if (!verified) verifyLibrary(open);
+  verified = true;
+  return open(path, options);
+}
+
+/** The library reports a missing directory as a TypeError. Here it means that a disk has gone, which is an operating error. */
+function connect(path: string, options: Database.Options, encrypted: boolean): Database.Database {
+  try {
+    return openVerified(path, options, encrypted);
+  } catch (error) {
+    if (error instanceof TypeError && error.message.includes('the directory does not exist'))
+      throw new OperatingError('EIO', error.message, { path, cause: error });
+    if (error instanceof Error && /NODE_MODULE_VERSION|Could not locate the bindings|did not self-register/.test(error.message))
+      throw loadFailure('SQLite', error);
+    throw error;
+  }
+}

@@ -1,0 +1,79 @@
+/**
+ * Decides when durable entries are applied to the durable replicas. It prefers full batches, because a few entries cost as much to apply as
+ * thousands, and a row that is created and deleted within a batch is never written. `LeadingLog` owns it.
+ *
+ *   idle ──a full batch is durable──▶ each replica that lacks it is fed to the end of a batch ──all are done──▶ idle
+ *     └───the interval passes──▶ each replica is fed as far as possible
+ */
+import type { Cancel, Clock } from '../../../base/async/clock.js';
+import type { History } from '../history/history.js';
+import { REPLICA_BATCHES_BEHIND_MAX, REPLICA_INTERVAL_MS } from '../limits.js';
+import type { VoterLink } from './voter-link.js';
+
+/** The parts of a voter that the feeder uses. */
+export type FedVoter = Pick<VoterLink, 'online' | 'applicable' | 'replicaBehind' | 'feedReplica'>;
+
+export interface ReplicaFeederOptions {
+  readonly clock: Clock;
+  readonly history: Pick<History, 'lastBatchEnd' | 'batchesBehind'>;
+  readonly voters: {
+    readonly all: readonly FedVoter[];
+    /** The position that the replicas of a majority have reached. */
+    replicasAt(): number;
+  };
+  /** Called when a replica may have advanced. */
+  readonly moved: () => void;
+}
+
+export class ReplicaFeeder {
+  readonly #options: ReplicaFeederOptions;
+  readonly #feeding = new Set<FedVoter>();
+  /** The cached result of `replicasAt`, because every append needs it. */
+  #followed = 0;
+  #cancel: Cancel | undefined;
+  #stopped = false;
+
+  constructor(options: ReplicaFeederOptions) {
+    this.#options = options;
+  }
+
+  /** Whether appends must wait for the replicas of a majority to catch up. Their lag is what a start after a crash must replay. */
+  get behind(): boolean {
+    return this.#options.history.batchesBehind(this.#followed) > REPLICA_BATCHES_BEHIND_MAX;
+  }
+
+  /** Feeds complete batches now, and the rest after the interval. Called when a voter has synced more entries or changed its state. */
+  schedule(): void {
+    this.#followed = this.#options.voters.replicasAt();
+    this.#feedAll((link) => this.#options.history.lastBatchEnd(link.applicable));
+    this.#later();
+  }
+
+  #later(): void {
+    if (this.#cancel !== undefined || this.#stopped) return;
+    this.#cancel = this.#options.clock.after(REPLICA_INTERVAL_MS, () => {
+      this.#cancel = undefined;
+      this.#feedAll(() => Infinity);
+    });
+  }
+
+  #feedAll(endOf: (link: FedVoter) => number): void {
+    for (const link of this.#options.voters.all) if (link.online && !this.#feeding.has(link)) this.#feed(link, endOf(link));
+  }
+
+  #feed(link: FedVoter, end: number): void {
+    if (!link.replicaBehind(end)) return;
+    this.#feeding.add(link);
+    void link.feedReplica(end).finally(() => {
+      this.#feeding.delete(link);
+      this.#followed = this.#options.voters.replicasAt();
+      this.#options.moved();
+      if (!this.#stopped && link.replicaBehind(Infinity)) this.schedule();
+    });
+  }
+
+  stop(): void {
+    this.#stopped = true;
+    this.#cancel?.();
+  }
+}

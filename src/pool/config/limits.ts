@@ -1,0 +1,29 @@
+/** The defaults and bounds of settings, each with the reason for its size. */
+import { GiB, MiB } from '../../base/limits.js';
+
+/**
+ * The least default for dirty data that is not yet in a blob or a row. It allows three windows: the kernel writes back out of order, so a
+ * file can briefly have two partly filled windows while a third is being stored.
+ */
+export const WRITE_BACK_BYTES_MAX = 24 * MiB;
+
+/** The least default size of the read cache: four blobs, of which a sequential reader uses up to three. */
+export const READ_CACHE_BYTES_MAX = 32 * MiB;
+
+/** The default of the setting `audit-size`. Its share for authenticated requests holds about half a million. */
+export const AUDIT_BYTES_DEFAULT = 256 * MiB;
+
+/** With this size, the smallest file of the audit log still holds the longest line (monitoring/audit/limits.ts). */
+export const AUDIT_BYTES_MIN = 8 * MiB;
+export const AUDIT_BYTES_MAX = 1024 * GiB;
+
+/** A disk with less free space does not get the state directory of a server, because the working replica must be able to grow. */
+export const STATE_FREE_BYTES_MIN = 4 * MiB;
+/** A disk that takes longer to write a small file does not get it either. One that has spun down needs about ten seconds. */
+export const STATE_PROBE_MS = 20_000;
+
+/** The time limit of a write to etcd, which equals etcd's own at its default settings. */
+export const ETCD_CALL_MS = 7000;
+
+/** The most partitions of a cluster. */
+export const PARTITIONS_MAX = 256;

@@ -1,0 +1,52 @@
+/** Tests that the reports on a whole cluster name all that the registry shows to be wrong (I8). Its leader is always healthy. */
+import { Duplex } from 'node:stream';
+import t from 'tap';
+import { systemClock, systemRandom } from '../../../../src/base/async/clock.js';
+import { newUuid } from '../../../../src/base/data/ids.js';
+import { createConfig, registerNode } from '../../../../src/cluster/registry/changes.js';
+import { NodeSession } from '../../../../src/cluster/registry/node-session.js';
+import { watchCluster } from '../../../../src/cluster/registry/watch-cluster.js';
+import { clusterProblems, missingText } from '../../../../src/admin/monitoring/api/cluster-text.js';
+import { WholeClusterService } from '../../../../src/cluster/node/whole/whole-cluster.js';
+import { lacksEtcd, TestEtcd } from '../../../support/cluster/etcd.js';
+
+const ALIVE = { pid: 1, version: '1', endpoint: null, upToDate: [0] };
+
+async function healthyLeader(): Promise<Duplex> {
+  return new Duplex({
+    read: () => undefined,
+    write(requests: Buffer, _, done) {
+      this.push('{"ok":{"health":"good","problems":[]}}\n'.repeat(String(requests).split('\n').length - 1));
+      done();
+    },
+  });
+}
+
+t.test('a missing leader, a lagging replica and a full node are named', { skip: lacksEtcd() }, async (t) => {
+  const kv = await (await TestEtcd.start(t)).connect('big');
+  await createConfig(kv, { name: 'big', partitions: 1, leaseSeconds: 300, encrypted: false }, systemRandom);
+  const view = await watchCluster(kv, systemClock);
+  t.teardown(() => view.close());
+  const whole = new WholeClusterService({ kv, view, peers: { view, clock: systemClock, attempt: healthyLeader } } as never);
+  t.match((await whole.receivers()).missing.map(missingText), [/^Partition 0 .* no leader/]);
+
+  const join = async (name: string, port: number): Promise<NodeSession> => {
+    await registerNode(kv, name, { id: newUuid(systemRandom), host: '127.0.0.1', port });
+    const session = await NodeSession.begin(kv, systemClock, name, 300);
+    await session.announce(ALIVE);
+    return session;
+  };
+  const status = async (): Promise<string[]> => {
+    await view.refresh();
+    const report = await whole.status();
+    return [report.health, ...clusterProblems(report)];
+  };
+  const [a, b] = [await join('a', 1), await join('b', 2)];
+  await a.publish(0, (await a.campaign(0)) as number, 77);
+  t.same(await status(), ['good']);
+  await b.announce({ ...ALIVE, upToDate: [] });
+  t.same(await status(), ['degraded', 'big: The replica on node "b" is behind.']);
+  await b.announce({ ...ALIVE, full: true });
+  t.same(await status(), ['degraded', 'The system disk of node "b" is full or read-only.']);
+  for (const session of [a, b]) await session.close();
+});

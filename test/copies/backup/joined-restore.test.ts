@@ -1,0 +1,199 @@
+/**
+ * Tests the restore of a cluster's backup as one tree. Every partition has a version of every key, as if moves had left them behind, so the
+ * content shows whose point has supplied a key.
+ */
+import t from 'tap';
+import { must } from '../../../src/base/assert.js';
+import { seededRandom } from '../../../src/base/async/clock.js';
+import { type Layout, rangeOf, reassigned, wholeLayout } from '../../../src/base/data/bucket-layout.js';
+import { partAddress } from '../../../src/copies/backup/transfer/part-address.js';
+import { restoreCluster, type RestoreOptions } from '../../../src/copies/backup/restore.js';
+import type { ReceiveResult } from '../../../src/copies/backup/results.js';
+import { parseSshAddress } from '../../../src/copies/backup/ssh/address.js';
+import { SshDestination } from '../../../src/copies/backup/ssh-destination.js';
+import { toBytes } from '../../../src/engine/objects/keys.js';
+import { checkRows } from '../../engine/namespace/check.js';
+import type { Test } from '../../engine/namespace/fixture.js';
+import { BucketRig, contentOfReader, owner } from '../../engine/objects/fixture.js';
+import { definerOf, type Machine, World } from './machines.js';
+
+const ADDRESS = 'ssh://vault/tank/copy';
+const KEYS = ['a', 'a.txt', 'a/', 'a/b', 'a/b/c', 'a/z', 'd/', 'd/e/f', 'd/e/g', 'd/h', 'k1', 'k2', 'm//n', 'ü/x', `z${'y'.repeat(300)}`];
+const BOUNDARIES = ['a.', 'a/', 'a/b', 'a/b/', 'a/c', 'd/e/', 'd/e/g', 'k2', 'm/', 'z'];
+
+const layoutOf = (...starts: [string, number][]): Layout =>
+  starts.reduce(
+    (layout, [start, partition]) => ({ ...layout, ranges: reassigned(layout, { start, end: '\u0100' }, partition) }),
+    wholeLayout('box', 0),
+  );
+
+class Cluster {
+  readonly rigs: BucketRig[] = [];
+  readonly machines: Machine[] = [];
+
+  private constructor(
+    readonly world: World,
+    readonly vault: Machine,
+  ) {}
+
+  static async create(t: Test, keysOf: (partition: number) => readonly string[] = () => KEYS): Promise<Cluster> {
+    const world = new World(t);
+    const cluster = new Cluster(world, await world.start('vault'));
+    for (const partition of [0, 1, 2]) {
+      const machine = await world.start(`p${partition}`);
+      const view = {
+        id: async () => 'first',
+        partition,
+        partitions: () => 3,
+        otherBuckets: async () => ['box'],
+        mapRevision: async () => 0,
+      };
+      Object.assign(machine.site, { cluster: view });
+      const { objects } = machine.pool.namespace;
+      const bucket = await objects.buckets.create({
+        name: 'box',
+        owner: '',
+        creator: owner,
+        versioning: { state: 'enabled' },
+      });
+      const rig = new BucketRig(machine.pool, objects, bucket);
+      for (const round of ['old', 'new'])
+        for (const key of keysOf(partition))
+          await rig.put(key, key.endsWith('/') ? '' : `${round} ${partition}`, {
+            metadata: new Map([['x-amz-meta-of', String(partition)]]),
+          });
+      await machine.define({}, partAddress(ADDRESS, partition));
+      cluster.rigs.push(rig);
+      cluster.machines.push(machine);
+    }
+    return cluster;
+  }
+
+  async copy(layout: Layout, partitions = [0, 1, 2]): Promise<void> {
+    for (const partition of partitions) {
+      const machine = must(this.machines[partition], 'it exists');
+      machine.pool.namespace.metadataStore.splitBuckets.setLayout(this.rigs[partition]?.bucket.directory ?? 0, layout, partition);
+      await machine.copy();
+    }
+  }
+
+  restore(machine: Machine, more: Partial<RestoreOptions> = {}): Promise<ReceiveResult> {
+    const options = { into: [], path: [], accounts: false, exact: false, definer: definerOf(machine), ...more };
+    return machine.perform(undefined, (work) => {
+      const open = async (partition: number) =>
+        new SshDestination(parseSshAddress(partAddress(ADDRESS, partition)), this.vault.connect(), {
+          ...work,
+          random: machine.site.random,
+        });
+      return restoreCluster(machine.site, open, 0, options, work);
+    });
+  }
+}
+
+/** Describes the versions of each key, the newest first. */
+async function versionsIn({ pool }: Machine): Promise<Record<string, string[]>> {
+  const { objects } = pool.namespace;
+  const [bucket, found] = [must(objects.buckets.get('box'), 'it is restored'), {} as Record<string, string[]>];
+  for (const { key } of (await objects.list(bucket, { prefix: '', delimiter: '', after: '', limit: 1000 })).objects)
+    for (const { version } of await objects.versions.of(bucket, key, 10)) {
+      const reader = must(await objects.open(bucket, key, version), 'it is listed');
+      (found[key] ??= []).push(`${String(await contentOfReader(reader))} of ${reader.info.metadata.get('x-amz-meta-of')}`);
+      await reader.close();
+    }
+  return found;
+}
+
+const expected = (ownerOf: (key: string) => number): Record<string, string[]> =>
+  Object.fromEntries(
+    KEYS.map((key) => [key, ['new', 'old'].map((round) => `${key.endsWith('/') ? '' : `${round} ${ownerOf(key)}`} of ${ownerOf(key)}`)]),
+  );
+const ownerIn =
+  (layout: Layout) =>
+  (key: string): number =>
+    rangeOf(layout, toBytes(key)).partition;
+
+for (let seed = 1; seed <= 8; seed++)
+  void t.test(`each key comes from its owner (seed ${seed})`, async (t) => {
+    const random = seededRandom(seed);
+    const layout = layoutOf(
+      ['', random.below(3)],
+      ...BOUNDARIES.flatMap((start): [string, number][] => (random.below(2) === 0 ? [[start, random.below(3)]] : [])),
+    );
+    const cluster = await Cluster.create(t, (partition) => KEYS.filter((key) => seed % 2 === 0 || ownerIn(layout)(key) === partition));
+    await cluster.copy(layout);
+    const fresh = await cluster.world.start('fresh');
+    t.equal((await cluster.restore(fresh)).incomplete, undefined);
+    t.same(await versionsIn(fresh), expected(ownerIn(layout)));
+    await checkRows(fresh.pool.index);
+  });
+
+void t.test('keys that moved between two points', async (t) => {
+  const [before, after] = [layoutOf(['k', 1]), layoutOf(['m', 1])];
+  await t.test('come from the newer one if both have them', async (t) => {
+    const cluster = await Cluster.create(t);
+    await cluster.copy(before, [1, 2]);
+    await cluster.copy(after, [0]);
+    const fresh = await cluster.world.start('fresh');
+    await cluster.restore(fresh);
+    t.same(await versionsIn(fresh), expected(ownerIn(after)));
+  });
+  await t.test('come from an earlier point if neither has them', async (t) => {
+    const cluster = await Cluster.create(t);
+    await cluster.copy(before, [1, 2, 0]);
+    await cluster.copy(after, [1]);
+    const fresh = await cluster.world.start('fresh');
+    t.match((await cluster.restore(fresh)).notes, [/"box" moved during the backup, so the keys from "k" up to "m"/]);
+    t.same(await versionsIn(fresh), expected(ownerIn(before)));
+  });
+  await t.test('are named if no point has them', async (t) => {
+    const cluster = await Cluster.create(t);
+    await cluster.copy(before, [0]);
+    await cluster.copy(after, [1]);
+    const { incomplete } = await cluster.restore(await cluster.world.start('fresh'));
+    t.same(incomplete?.paths, ['(partition 2, which has no point in time)', '(the keys from "k" up to "m" of the bucket "box")']);
+  });
+});
+
+void t.test('other files, a part of the tree, and an interrupted restore', async (t) => {
+  const [cluster, layout] = [await Cluster.create(t), layoutOf(['d/e/g', 1], ['k2', 2])];
+  for (const machine of cluster.machines.slice(0, 2)) await machine.write('same', 3_000_000);
+  await cluster.copy(layout);
+  const fresh = await cluster.world.start('fresh');
+  const names = async (...path: string[]): Promise<string[]> =>
+    Object.keys(await fresh.tree(...path)).filter((name) => !name.includes('box'));
+  await cluster.vault.write('unrelated');
+  cluster.vault.faults = { breaksAfterSentBytes: 2_500_000 };
+  await t.rejects(cluster.restore(fresh), { code: 'ECONNRESET', hint: /Repeat the command/ });
+  cluster.vault.faults = {};
+  await cluster.restore(fresh);
+  t.same(await versionsIn(fresh), expected(ownerIn(layout)));
+  const [one, other] = [await fresh.tree('partition-1'), await must(cluster.machines[1], 'it exists').tree()];
+  t.same(one['/same'] ?? one.same, must(other['/same'] ?? other.same, 'it was written'));
+  t.notMatch((await names()).join(), /partition-2/);
+
+  await cluster.restore(fresh, { path: ['box', 'd'], into: ['d'] });
+  t.match((await names('d')).sort().join(), /e\/f.*e\/g.*h/);
+  await cluster.restore(fresh, { path: ['box', 'k2'], into: ['k'] });
+  t.match((await names('k')).join(), /k2/);
+  await t.rejects(cluster.restore(fresh, { path: ['box', 'none'], into: ['none'] }), { code: 'ENOENT' });
+  await checkRows(fresh.pool.index);
+});
+
+void t.test("a restore leaves out the points of another cluster, and charges a bucket's owner", async (t) => {
+  const cluster = await Cluster.create(t);
+  const [first, , last] = cluster.machines as [Machine, Machine, Machine];
+  const { objects, ownerQuotas } = first.pool.namespace;
+  await objects.buckets.setOwner(must(objects.buckets.get('box'), 'it exists'), 'ann');
+  await ownerQuotas.set('user:ann', { bytesMax: 1e6 });
+  await cluster.copy(layoutOf(['k', 2]), [2]);
+  const other = { id: async () => 'second', partitions: () => 2 };
+  for (const { site } of cluster.machines) if (site !== last.site) Object.assign(site.cluster as object, other);
+  await cluster.copy(layoutOf(['k', 1]), [0, 1]);
+  await cluster.copy(layoutOf(['k', 2]), [2]);
+  const fresh = await cluster.world.start('fresh');
+  await cluster.restore(fresh);
+  t.same(await versionsIn(fresh), expected(ownerIn(layoutOf(['k', 1]))));
+  await fresh.pool.namespace.ownerQuotas.settled();
+  t.ok((fresh.pool.namespace.metadataStore.ownerQuotas.rows.get('user:ann')?.usedBytes ?? 0) > 0);
+  await checkRows(fresh.pool.index);
+});
