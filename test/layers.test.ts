@@ -104,12 +104,14 @@ function objection(from: string, imported: string, { layers, orders }: Structure
   if (other !== service) return (layers.get(other) ?? Infinity) < layer ? undefined : `${from} imports ${to}, which is in no lower layer`;
   // Every part of a service may use the service's limits.
   if (to === `${service}/limits.ts`) return undefined;
-  const [here, there] = [dirname(from).split('/'), dirname(to).split('/')];
+  const here = dirname(from).split('/');
+const there = dirname(to).split('/');
   let shared = 0;
   while (shared < here.length && here[shared] === there[shared]) shared++;
   if (shared === here.length && shared === there.length) return undefined;
   const order = orders.get(here.slice(0, shared).join('/')) ?? [];
-  const [rank, otherRank] = [order.indexOf(here[shared] ?? '.'), order.indexOf(there[shared] ?? '.')];
+  const rank = order.indexOf(here[shared] ?? '.');
+const otherRank = order.indexOf(there[shared] ?? '.');
   return otherRank >= 0 && otherRank < rank ? undefined : `${from} imports ${to}, which is in no earlier sub-folder`;
 }
 

@@ -54,8 +54,8 @@ export function hostFiles({ config }: Folders, cluster: string) {
   const folder = join(config, `${cluster}.host`);
   const at = (name: string): string => join(folder, name);
   return {
-    ...{ folder, settings: at('host.json'), hosts: at('hosts.json'), members: at('members'), invitation: at('invitation') },
-    ...{ authority: at('ca.crt'), authorityKey: at('ca.key'), cert: at('host.crt'), key: at('host.key'), revoked: at('revoked.crl') },
+    folder, settings: at('host.json'), hosts: at('hosts.json'), members: at('members'), invitation: at('invitation'),
+    authority: at('ca.crt'), authorityKey: at('ca.key'), cert: at('host.crt'), key: at('host.key'), revoked: at('revoked.crl'),
   };
 }
 export type HostFiles = ReturnType<typeof hostFiles>;

@@ -112,23 +112,28 @@ export class Daemon {
     const { objects, rangeParts: parts } = pool.namespace;
     const store = this.#options.front?.wholeStore({ parts, checkpoint: async () => pool.log.external?.renewCheckpoint() }) ?? objects;
     objects.changes.isMountAway = () => mountpoint !== undefined && (this.#session.mount === undefined || this.#suspended);
-    const audit = (this.#audit = new AuditLog({
+    const audit = new AuditLog({
       folder: paths.audit,
       cipher: cipherFor('audit', environment),
       clock: systemClock,
       log,
       sizeBytes: () => pool.settings.auditBytes,
       keyExists: (id) => store.accounts.accessKey(id) !== undefined,
-    }));
+    });
+this.#audit = audit;
     const { front, table = operations, sharedS3Settings, listeners } = this.#options;
     const shared = { folders, definition, encrypted: keys !== undefined, log, audit, front, listeners, handsOver: () => this.handsOver };
-    const s3 = (this.#s3 = new S3Service({ ...shared, store, sharedS3Settings, consoleSettings: () => this.#monitoring?.web.settings }));
+    const s3 = new S3Service({ ...shared, store, sharedS3Settings, consoleSettings: () => this.#monitoring?.web.settings });
+this.#s3 = s3;
     const recorder = new ControlAudit(audit.admin);
     const control = (call: Call): Promise<unknown> =>
       recorder.run(call, () => front?.control(call, (request) => local({ ...call, request })) ?? local(call));
-    const [status, mounted] = [(): Promise<StatusReport> => this.status(), (): Mount | undefined => this.#session.mount];
-    const monitoring = (this.#monitoring = new Monitoring({ ...shared, pool, s3, table, control, status, mount: mounted }));
-    const schedules = (this.#schedules = createSchedules({ ...environment, pool, log }, audit, () => s3.settings, front));
+    const status = (): Promise<StatusReport> => this.status();
+const mounted = (): Mount | undefined => this.#session.mount;
+    const monitoring = new Monitoring({ ...shared, pool, s3, table, control, status, mount: mounted });
+this.#monitoring = monitoring;
+    const schedules = createSchedules({ ...environment, pool, log }, audit, () => s3.settings, front);
+this.#schedules = schedules;
     const services = { ...schedules, audit, tasks: this.#tasks, events: monitoring.events, metrics: monitoring, cluster: front };
     const own = { status, operator: monitoring.web.operator, isServer: definition.server !== undefined };
     const fixed = { ...services, ...own, pool, store, clock: systemClock, log, scopes: scopeNames(table), checkNewDisk };

@@ -81,7 +81,8 @@ export class Monitoring {
   #startMetrics(): Promise<PoolMetrics> {
     const { definition, pool, status, mount, s3 } = this.#options;
     const sources = { name: definition.name, pool, status, mount, clock: systemClock, s3Counters: () => s3.counters };
-    return (this.#metrics ??= import('../admin/monitoring/metrics/pool-metrics.js').then((module) => new module.PoolMetrics(sources)));
+    this.#metrics ??= import('../admin/monitoring/metrics/pool-metrics.js').then((module) => new module.PoolMetrics(sources));
+return this.#metrics;
   }
 
   async #stopMetrics(): Promise<void> {

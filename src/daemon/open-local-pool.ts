@@ -62,7 +62,7 @@ export function openDaemonPool(
   given: Pick<PoolOptions, 'environment' | 'onInvalidate'>,
 ): Promise<Pool> {
   const options: PoolOptions = {
-    ...{ ...given, definition, log, progress, readOnly: mountOptions.readOnly, salvage: mountOptions.salvage },
+    ...given, definition, log, progress, readOnly: mountOptions.readOnly, salvage: mountOptions.salvage,
     ...(mountpoint !== undefined && { mountState: (recovered: RecoveredState) => session.openState(recovered) }),
     membershipChanged: (...now) => warnUnlessWritten(log, followMembership(folders, definition.name, ...now)),
     firstSettings: newPoolSettings,

@@ -131,7 +131,7 @@ async function lead({ pool, revision }: Assignment, log: Log, clusterKeys: PoolK
   // It is fixed for this leadership, so that a node that joins does not restart the servers of all partitions.
   const workers = defaultWorkers(Math.ceil(view.registry.config.partitions / Math.max(view.registry.nodes.size, 1)));
   const daemon = new Daemon({
-    ...{ folders, definition, keys, log, environment, front },
+    folders, definition, keys, log, environment, front,
     templatesOf: (pool) => templatesOf(pool, front),
     sharedS3Settings: () => ({ workers, ...withSharedSettings(UNUSED_ADDRESS, view.registry) }),
     mountpoint: undefined,

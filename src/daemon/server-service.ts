@@ -119,7 +119,8 @@ class Server implements ServerControl {
 
 /** Returns the service with `server`, and with changes that reach the disks. */
 export function withServer(service: Service, parts: Parts): Service {
-  const [server, alerts] = [new Server(service, parts), must(service.alerts, 'a daemon has receivers of its own')];
+  const server = new Server(service, parts);
+const alerts = must(service.alerts, 'a daemon has receivers of its own');
   const stored =
     <In, Out>(change: (wanted: In) => Promise<Out>) =>
     async (wanted: In): Promise<Out> => {

@@ -12,7 +12,8 @@ const comment = (text: string, indent: string): string => (text === '' ? '' : `$
 function typeOf(schema: Schema, indent: string): string {
   if (typeof schema === 'boolean') return 'unknown';
   const { type, anyOf, items = true, properties, required = [], additionalProperties: rest } = schema;
-  const [values, inner] = [schema.enum ?? (schema.const === undefined ? undefined : [schema.const]), `${indent}  `];
+  const values = schema.enum ?? (schema.const === undefined ? undefined : [schema.const]);
+const inner = `${indent}  `;
   if (values !== undefined) return values.map((each) => JSON.stringify(each)).join(' | ');
   if (anyOf !== undefined) return anyOf.map((each) => typeOf(each, indent)).join(' | ');
   if (type === 'array') return `ReadonlyArray<${typeOf(Array.isArray(items) ? { anyOf: items } : items, indent)}>`;

@@ -50,7 +50,8 @@ export function nameOf(command: Command): string {
 
 /** Returns the text that the help prints after the options. commander offers it only as a part of the help's output. */
 export function textAfterHelp(command: Command): string {
-  const [help, output] = [command.configureHelp(), command.configureOutput()];
+  const help = command.configureHelp();
+const output = command.configureOutput();
   let text = '';
   command.configureHelp({ formatHelp: () => '' }).configureOutput({ writeOut: (part) => (text += part) });
   command.outputHelp();

@@ -92,7 +92,8 @@ export class PoolSettings {
 
   /** One sentence for each setting that is too large for this machine. */
   get lowered(): string[] {
-    const [wanted, effective] = [{ ...this.effective, ...this.stored }, this.effective];
+    const wanted = { ...this.effective, ...this.stored };
+const effective = this.effective;
     return settingKeys
       .filter(({ field }) => wanted[field] !== effective[field])
       .map((key) => `The setting ${key.key} is ${key.format(wanted)}, but the daemon's memory allows only ${key.format(effective)}.`);
@@ -141,9 +142,12 @@ function merge(disks: Revised, { settings: local, synced }: PoolDefinition): { m
   const notices: string[] = [];
   let edited = false;
   for (const key of settingKeys) {
-    const [here, there, before] = [local[key.field], disks.settings[key.field], base.settings[key.field]];
+    const here = local[key.field];
+const there = disks.settings[key.field];
+const before = base.settings[key.field];
     if (here === undefined || here === there) continue;
-    const [ours, theirs] = [key.format(effectiveSettings(local)), key.format(effectiveSettings(disks.settings))];
+    const ours = key.format(effectiveSettings(local));
+const theirs = key.format(effectiveSettings(disks.settings));
     if (there !== undefined && there !== before && !disksAreOlder) {
       notices.push(`The setting ${key.key} is ${theirs}, as stored on the disks. This machine's pool definition had ${ours}.`);
       continue;

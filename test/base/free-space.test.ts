@@ -9,7 +9,8 @@ import { checkRoom } from '../../src/base/free-space.js';
 
 t.test('root has what is kept from others', { skip: process.getuid?.() !== 0 && 'mounting a small file system needs root' }, (t) => {
   const folder = mkdtempSync(join(tmpdir(), 'ostraka-room-'));
-  const [image, there] = [join(folder, 'image'), join(folder, 'there')];
+  const image = join(folder, 'image');
+const there = join(folder, 'there');
   mkdirSync(there);
   execFileSync('truncate', ['-s', '16M', image]);
   execFileSync('mkfs.ext4', ['-qF', '-m', '50', image]);

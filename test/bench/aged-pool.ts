@@ -53,7 +53,8 @@ export async function watched(disks: RotatingDisks, job: string, work: () => Pro
       samples.find(({ bytes }) => bytes >= share * total),
       'the last one has all',
     );
-  const [first, last] = [reached(0.03), reached(0.97)];
+  const first = reached(0.03);
+const last = reached(0.97);
   const seconds = ((last.ms - first.ms) / 1000) * (total / (last.bytes - first.bytes));
   return { job, seconds, disks: countsSince(before, await disks.counts()) };
 }

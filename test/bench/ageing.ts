@@ -67,7 +67,8 @@ async function measure({ workload, fill, diskBytes, scale = 1 }: Run): Promise<s
     };
     let steps = 0;
     const pause = async (): Promise<void> => {
-      if (++steps % STATUS_STEPS === 0) await followIndex();
+      steps++;
+if (steps % STATUS_STEPS === 0) await followIndex();
     };
     const write = async (share: number): Promise<number> => {
       const fromBytes = history.model.writtenBytes;

@@ -36,7 +36,8 @@ function percentile(values: readonly number[], share: number): number {
 
 /** Returns the certificate. */
 async function enableTls(s3: S3Pool): Promise<Buffer> {
-  const [cert, key] = [join(s3.pool.root, 's3.crt'), join(s3.pool.root, 's3.key')];
+  const cert = join(s3.pool.root, 's3.crt');
+const key = join(s3.pool.root, 's3.key');
   const request =
     'req -x509 -nodes -days 2 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -subj /CN=flood -addext subjectAltName=IP:127.0.0.1';
   await run('openssl', [...request.split(' '), '-out', cert, '-keyout', key]);
@@ -67,13 +68,15 @@ async function measure(t: Teardown): Promise<unknown> {
   const work = async (seconds: number, timings: Timings): Promise<void> => {
     for (const endMs = performance.now() + 1000 * seconds; performance.now() < endMs;) await legitimate.round(timings);
   };
-  const [quiet, flooded] = [noTimings(), noTimings()];
+  const quiet = noTimings();
+const flooded = noTimings();
   await work(WARM_UP_SECONDS, noTimings());
   await work(options.seconds / 2, quiet);
   const quietBytes = (await s3.pool.memory()).peakBytes;
   const flood = await Flood.start(t, s3, size);
   await work(options.seconds, flooded);
-  const [counts, load] = [await flood.counts(), (await s3.status()).s3?.load];
+  const counts = await flood.counts();
+const load = (await s3.status()).s3?.load;
   await flood.stop();
   await until('the connections are closed', async () => ((await s3.status()).s3?.load?.connections ?? Infinity) < 10, 120_000);
   await work(options.seconds / 2, quiet);

@@ -104,7 +104,7 @@ async function access(t: Teardown): Promise<unknown> {
   print(
     ['GET 4 KiB, allowed by', 'Per second', 'Ratio', 'Authorisation, µs', 'Share of a GET, %'],
     results.map(({ allowedBy, rate, ratio, decisionMicroseconds: time }) => [
-      ...[allowedBy, rounded(rate), ratio.toFixed(2)],
+      allowedBy, rounded(rate), ratio.toFixed(2),
       ...(time === undefined ? ['', ''] : [time.toFixed(1), ((time * rate) / 10_000).toFixed(1)]),
     ]),
   );

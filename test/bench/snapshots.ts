@@ -53,7 +53,8 @@ async function finish(
 }
 
 async function measureAt(subject: Ostraka, daemon: ControlClient, files: number): Promise<void> {
-  const [creates, diffs] = [[] as number[], [] as number[]];
+  const creates: number[] = [];
+const diffs: number[] = [];
   for (let round = 0; round < ROUNDS; round++) {
     await rest(await subject.pids(), 2000);
     creates.push(await timedMs(() => daemon.request({ verb: 'snapshot-create', name: 'round' })));

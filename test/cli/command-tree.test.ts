@@ -25,7 +25,8 @@ t.test('every command has --json, an example, and help that fits 80 columns', as
   t.ok(commands.map(nameOf).includes('ostraka disk replace'), 'the walk reaches the subcommands');
   const faults: string[] = [];
   for (const command of commands) {
-    const [name, help] = [nameOf(command), helpOf(command)];
+    const name = nameOf(command);
+const help = helpOf(command);
     if (command.commands.length === 0 && !hasOption(command, '--json')) faults.push(`${name} has no --json`);
     if (!/^Examples?:\n {2}\S/m.test(help)) faults.push(`${name} has no example`);
     for (const line of help.split('\n')) if (line.length > 80) faults.push(`${name} has a wide line: ${line}`);

@@ -96,7 +96,8 @@ t.test('btrfs subvolumes share one device and its space', { skip: longOnly || as
   await pool.mount();
   const available = async (path: string): Promise<number> =>
     Number((await run('df', ['--output=avail', path])).stdout.trim().split('\n').at(-1));
-  const [offered, real] = [await available(pool.mountpoint), await available(device)];
+  const offered = await available(pool.mountpoint);
+const real = await available(device);
   t.ok(offered > 0 && offered < real, `df offers ${offered} KiB of ${real} KiB`);
   t.match((await pool.ostraka(['disk', 'add', pool.name, must(subvolumes[3], 'the fourth')])).stderr, /fail together: .*c, .*d\./);
   t.match(await report(pool), { warnings: [/fail together/] });

@@ -64,7 +64,8 @@ function simulate(random: Random, count: number): Operation[] {
   let value: Value = null;
   let seen: Value = null;
   return Array.from({ length: count }, (_, index): Operation => {
-    const [own, kind] = [`v${index}`, random.below(8)];
+    const own = `v${index}`;
+const kind = random.below(8);
     const refused = seen !== value;
     const action: Action =
       kind < 3

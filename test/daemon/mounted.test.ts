@@ -84,7 +84,8 @@ t.test('a busy mount', async (t) => {
 
 t.test('a folder above the mount point gets another name', { skip: longOnly }, async (t) => {
   const pool = await TestPool.create(t);
-  const [before, after] = [join(pool.root, 'before'), join(pool.root, 'after')];
+  const before = join(pool.root, 'before');
+const after = join(pool.root, 'after');
   await mkdir(join(before, 'mnt'), { recursive: true });
   await pool.ostraka(['mount', pool.name, join(before, 'mnt')]);
   const file = await open(join(before, 'mnt/file'), 'w');

@@ -90,7 +90,10 @@ t.test('it ends when its command fails, and when it is killed', { skip: longOnly
 /** Resolves with the command's standard error once it matches `pattern`. */
 async function said(command: ChildProcess, pattern: RegExp): Promise<string> {
   let text = '';
-  for await (const piece of must(command.stderr, 'a pipe')) if (pattern.test((text += String(piece)))) return text;
+  for await (const piece of must(command.stderr, 'a pipe')) {
+text += String(piece);
+if (pattern.test(text)) return text;
+}
   return text;
 }
 

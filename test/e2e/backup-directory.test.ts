@@ -12,11 +12,14 @@ import { run } from '../support/run.js';
 const sheetIn = ({ stdout }: { stdout: string }): Sheet => (JSON.parse(stdout) as { recovery_sheet: Sheet }).recovery_sheet;
 
 t.test('a backup to a directory', { skip: await lacking() }, async (t) => {
-  const [pool, fresh] = [await TestPool.create(t, { disks: 3 }), await TestPool.create(t, { disks: 3, raw: true })];
+  const pool = await TestPool.create(t, { disks: 3 });
+const fresh = await TestPool.create(t, { disks: 3, raw: true });
   const { name, root } = pool;
   const backup = (...args: string[]) => pool.ostraka(['backup', ...args], { cwd: root });
   const refused = (...args: string[]) => pool.ostraka(['backup', ...args], { cwd: root, mayFail: true });
-  const [usb, oldKey, content] = [join(root, "Ann's disk"), ['--backup-key-file', pool.at('old.key')], randomBytes(100_000)];
+  const usb = join(root, "Ann's disk");
+const oldKey = ['--backup-key-file', pool.at('old.key')];
+const content = randomBytes(100_000);
   await pool.mount();
   await writeFile(pool.at('thesis'), content);
   await writeFile(pool.at('old.key'), randomBytes(256), { mode: 0o600 });

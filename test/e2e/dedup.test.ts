@@ -65,7 +65,8 @@ for (const kept of byTier(['c'], COPIES))
     for (const name of COPIES) await copy(name);
     const times = async (): Promise<string> =>
       (await run('find', [...COPIES.map((name) => pool.at(name)), '-printf', '%i %T@ %C@\n'])).stdout;
-    const [tree, timesBefore] = [await describeTree(pool.at(kept)), await times()];
+    const tree = await describeTree(pool.at(kept));
+const timesBefore = await times();
 
     const predicted = await dedup(pool, '--dry-run');
     const five = await df();

@@ -63,7 +63,8 @@ t.test(
   async (t) => {
     const rig = await PoolRig.create(t, 3);
     let pool = await rig.open();
-    const [away, old] = [`${rig.root}/added1`, `${rig.root}/added2`] as const;
+    const away = `${rig.root}/added1`;
+const old = `${rig.root}/added2`;
     for (const directory of [away, old]) {
       await mkdir(directory);
       await ask(pool, { verb: 'disk-add', directory, zone: null });

@@ -23,8 +23,8 @@ import { longOnly } from '../support/tier.js';
 import { describeTree } from '../support/tree.js';
 
 const FEATURES = [
-  ...['classes', 'compression', 'full-snapshots', 'key-policies', 'lineage', 'locks', 'lost-data', 'outbox', 'owner-quotas', 'replicas'],
-  ...['s3', 'shard-digests', 'single-sign-on', 'snapshots', 'versions'],
+  'classes', 'compression', 'full-snapshots', 'key-policies', 'lineage', 'locks', 'lost-data', 'outbox', 'owner-quotas', 'replicas',
+  's3', 'shard-digests', 'single-sign-on', 'snapshots', 'versions',
 ];
 const OWN_FEATURES = { encrypted: ['encryption', 'stores'], plain: ['sealed-secrets'] };
 const WEBHOOK_PORT = 9300;
@@ -73,7 +73,9 @@ async function expectNewest(t: Test, s3: S3Pool, { admin, versions, marker, tree
   t.same(await treeAt(s3.pool.at('tree')), trees[2]);
   t.same(await treeAt(s3.pool.at('replica')), trees[0]);
   await expectAttributes(t, s3.pool.at('tree'));
-  const [client, reader, report] = [s3.clientFor(admin), s3.clientFor(READER), { Bucket: 'vault', Key: 'report' }];
+  const client = s3.clientFor(admin);
+const reader = s3.clientFor(READER);
+const report = { Bucket: 'vault', Key: 'report' };
   for (const [at, VersionId] of versions.entries())
     t.ok((await contentOf(client, { ...report, VersionId })).equals(filled(120_000, `version ${at + 1}`)), `version ${at + 1}`);
   await t.rejects(contentOf(client, { ...report, VersionId: marker }), { name: 'MethodNotAllowed' });

@@ -89,7 +89,8 @@ async function holdings(pool: Pool, { mayChange }: Case): Promise<string> {
 }
 
 async function lift({ namespace, storage }: Pool): Promise<void> {
-  [storage.capacityBytes, storage.indexRoom] = [2 ** 40, Infinity];
+  storage.capacityBytes = 2 ** 40;
+storage.indexRoom = Infinity;
   await namespace.space.refresh();
   await namespace.setQuota(ROOT, { bytesMax: null, inodesMax: null });
   await namespace.quotas.settled();

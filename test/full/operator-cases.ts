@@ -43,12 +43,10 @@ function consoleOf({ namespace, bucket }: Place): Send {
 const request = (line: string, needs: readonly Need[], query: (place: Place) => Parameters<Send>[1], versioned?: readonly Need[]): Case =>
   simply(needs, (place) => consoleOf(place)(line, query(place)), versioned);
 
-const [BEGIN, WRITE, FINISH, CANCEL] = [
-  'POST /api/files/upload',
-  'PUT /api/files/upload',
-  'POST /api/files/finish',
-  'DELETE /api/files/upload',
-] as const;
+const BEGIN = 'POST /api/files/upload';
+const WRITE = 'PUT /api/files/upload';
+const FINISH = 'POST /api/files/finish';
+const CANCEL = 'DELETE /api/files/upload';
 
 /** Returns a case that takes the first `before` of the steps of an upload while there is room, and the others afterwards. */
 function uploading(path: string, steps: readonly string[], before: number, needs: readonly Need[], versioned?: readonly Need[]): Case {

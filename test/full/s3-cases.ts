@@ -58,7 +58,8 @@ function withUpload(
   first?: typeof send,
 ): Case {
   const prepare = async (place: Place): Promise<() => unknown> => {
-    const [{ s3 }, name] = [place.served, nameIn(place, key)];
+    const { s3 } = place.served;
+const name = nameIn(place, key);
     const upload = { ...name, UploadId: (await s3.createMultipartUpload(name)).UploadId };
     await s3.uploadPart({ ...upload, PartNumber: 1, Body: CONTENT });
     await first?.(s3, upload);
@@ -70,7 +71,8 @@ function withUpload(
 /** Returns a case that deletes the version whose id `find` returns. */
 function deletingVersion(needs: readonly Need[], key: string, find: (s3: S3, name: Name) => Promise<{ VersionId?: string }>): Case {
   const prepare = async (place: Place): Promise<() => unknown> => {
-    const [{ s3 }, name] = [place.served, nameIn(place, key)];
+    const { s3 } = place.served;
+const name = nameIn(place, key);
     const { VersionId } = await find(s3, name);
     return () => s3.deleteObject({ ...name, VersionId: must(VersionId, 'the bucket has versions') });
   };

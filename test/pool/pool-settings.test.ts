@@ -112,7 +112,8 @@ t.test('restoring the index keeps the newest settings', async (t) => {
     for (const path of [join(rig.root, 'disk0', 'quorum'), rig.folders.state]) await rm(path, { recursive: true });
   };
   await change(rig, { durability: 'interval' });
-  const [older, stale] = [await exportTo('older'), await readDefinition(rig.folders, 'p')];
+  const older = await exportTo('older');
+const stale = await readDefinition(rig.folders, 'p');
   await change(rig, { durability: 'close' });
   const newer = await exportTo('newer');
 

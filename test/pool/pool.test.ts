@@ -255,7 +255,8 @@ t.test('an export is not answered with one to another file', async (t) => {
   const rig = await PoolRig.create(t, 1);
   const pool = await rig.open(true);
   const { jobs } = pool;
-  const [one, other] = [join(rig.root, 'one'), join(rig.root, 'other')];
+  const one = join(rig.root, 'one');
+const other = join(rig.root, 'other');
   await jobs.start('export', { path: one });
   await t.rejects(jobs.start('export', { path: other }), { code: 'EBUSY', message: /^an export to another file/ });
   await until('it ends', async () => !jobs.isActive('export'));

@@ -197,7 +197,8 @@ export class Exerciser {
 
   async #hole(): Promise<void> {
     const zero = this.#random.below(2) === 0;
-    const [offset, bytes] = [this.#offset(), this.#length()];
+    const offset = this.#offset();
+const bytes = this.#length();
     this.#note(`${zero ? 'zero' : 'punch'} ${bytes} at ${offset}`);
     const mode = c.FALLOC_FL_KEEP_SIZE | (zero ? c.FALLOC_FL_ZERO_RANGE : c.FALLOC_FL_PUNCH_HOLE);
     await this.#do(this.#user.fallocate(this.#fd, mode, offset, bytes), 0);
@@ -205,14 +206,16 @@ export class Exerciser {
   }
 
   async #allocate(): Promise<void> {
-    const [offset, bytes] = [this.#offset(), this.#length()];
+    const offset = this.#offset();
+const bytes = this.#length();
     this.#note(`allocate ${bytes} at ${offset}`);
     await this.#do(this.#user.fallocate(this.#fd, 0, offset, bytes), 0);
     if (offset + bytes > this.#shadow.length) this.#resize(offset + bytes);
   }
 
   async #copy(): Promise<void> {
-    const [from, to] = [this.#offset(), this.#offset()];
+    const from = this.#offset();
+const to = this.#offset();
     let bytes = Math.max(0, Math.min(this.#length(), this.#shadow.length - from));
     // The ranges must not overlap.
     bytes = Math.min(bytes, Math.abs(from - to));

@@ -392,7 +392,8 @@ await t.test('crashes and power cuts during a rebuild lose nothing, and it goes 
   while (scene.shardsOn(1) > 0) {
     const before = scene.shardsOn(1);
     t.ok(await world.time.run(() => scene.shardsOn(1) <= Math.max(0, before - 25), 3 * MINUTE_MS));
-    world.crash(++cuts % 3 === 1);
+    cuts++;
+world.crash(cuts % 3 === 1);
     await world.start();
   }
   await scene.pass(1);

@@ -88,7 +88,9 @@ export class Destruction {
     const data = diskSet.membership.members.filter(({ role }) => role === 'data');
     const active = data.filter(({ state }) => state === 'active');
     const draining = data.find(({ state }) => state === 'draining');
-    const [disk, group, dice] = [String(this.#pick(active).number), this.#pick(['', 'g', 'g']), this.#random.below(12)];
+    const disk = String(this.#pick(active).number);
+const group = this.#pick(['', 'g', 'g']);
+const dice = this.#random.below(12);
     const zone = this.seed % 3 === 0 ? this.#pick(['a', 'b', 'c', 'd']) : null;
     if (data.length < 2 || (dice < 3 && data.length < DISKS_MAX))
       return { verb: 'disk-add', directory: this.world.newDisk(1), zone, group };
@@ -108,7 +110,8 @@ export class Destruction {
 
   /** A request may be refused. Most of those that change the index's parity or place are cut short by a crash or a power cut. */
   async #request(request: ControlRequest): Promise<void> {
-    const [{ world }, pool] = [this, this.#pool];
+    const { world } = this;
+const pool = this.#pool;
     const risesTo = request.verb === 'class-define' ? Number(request.code?.split('+')[1]) : 0;
     const changesIndex = request.verb === 'index-place' || risesTo > pool.diskSet.membership.m;
     const crashes = this.#away === undefined && this.#random.below(10) < (changesIndex ? 7 : 1);
@@ -192,7 +195,8 @@ export class Destruction {
 
   /** A claim of 0 would always be true. Once the work has ended, it must be what the classes promise. */
   async #checkSettled(): Promise<void> {
-    const [{ world }, pool] = [this, this.#pool];
+    const { world } = this;
+const pool = this.#pool;
     for (const kind of ['rebalance', 'convert']) await this.#within(pool.jobs.request(kind, 'resume', {}).catch(ignoreFailure));
     await world.time.pass(60_000);
     const parities = pool.namespace.classes.defined.all().map(({ m }) => m);

@@ -18,7 +18,8 @@ await t.test('so do some on disks that can free only whole files', async (test) 
 });
 
 await t.test('and some in which workers are killed while they have drafts and readers open', async (test) => {
-  let [killed, digest] = [0, ''];
+  let killed = 0;
+let digest = '';
   for (let seed = byTier(1, 20); seed >= 1; seed--) {
     const result = await run(killedWorkers(seed));
     test.equal(result.error?.message, undefined, `seed ${seed}`);

@@ -12,7 +12,8 @@ import { codeOf, writeFile } from '../engine/namespace/fixture.js';
 import { owner } from '../engine/objects/fixture.js';
 import { World } from './world/world.js';
 
-const [DAYS, ROUND_MS] = [20, 65_000];
+const DAYS = 20;
+const ROUND_MS = 65_000;
 const RULES = JSON.stringify({ Rules: [{ ID: 'old', Status: 'Enabled', Filter: {}, Expiration: { Days: DAYS } }] });
 
 class Scene {
@@ -101,7 +102,8 @@ class Scene {
 
 for (const seed of [1, 2, 3])
   t.test(`seed ${seed}`, async (t) => {
-    const [scene, random] = [new Scene(seed), seededRandom(seed)];
+    const scene = new Scene(seed);
+const random = seededRandom(seed);
     const { world } = scene;
     await scene.create();
     for (let step = 0; step < 12; step++) {

@@ -136,7 +136,7 @@ export class Container {
     const child = spawn(
       'sh',
       nspawn([
-        ...['--boot', '--console=pipe', '--capability=all', '--machine=ostraka-test', '--directory', this.#root, '--bind=/dev/fuse'],
+        '--boot', '--console=pipe', '--capability=all', '--machine=ostraka-test', '--directory', this.#root, '--bind=/dev/fuse',
         ...[...readOnly].map((path) => `--bind-ro=${path}`),
         ...binds.map(({ from, to }) => `--bind=${from}:${to}`),
       ]),

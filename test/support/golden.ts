@@ -34,7 +34,8 @@ export async function unpackPool(t: Test, archive: string): Promise<TestPool> {
 export function fillStore(store: TestStore, folder: string, prefix = ''): Promise<void> {
   return store.withClient(async (client) => {
     for (const name of await readdir(folder, { recursive: true })) {
-      const [path, Key] = [join(folder, name), join(prefix, name)];
+      const path = join(folder, name);
+const Key = join(prefix, name);
       if ((await lstat(path)).isFile()) await client.send(new PutObjectCommand({ Bucket: BUCKET, Key, Body: await readFile(path) }));
     }
   });

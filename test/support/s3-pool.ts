@@ -67,7 +67,8 @@ export class S3Pool {
   async findEndpoint(): Promise<string> {
     const { s3, state } = await this.status();
     if (typeof s3?.endpoint !== 'string') throw new Error(`S3 is not served: ${s3?.error ?? state}`);
-    return (this.endpoint = s3.endpoint);
+    this.endpoint = s3.endpoint;
+return this.endpoint;
   }
 
   /** @param more extra arguments for `ostraka key create` */

@@ -17,7 +17,8 @@ import { readSource, readSources } from './sources.js';
 import { isUnavoidable, skipReasons } from './test-file.js';
 
 const all = await allRuns();
-const [quick, parts] = [quickTier(all), shares(all)];
+const quick = quickTier(all);
+const parts = shares(all);
 const files = await readSources('test', ['.test.ts']);
 const pathsOf = (runs: readonly TestRun[], long: boolean): string[] =>
   runs

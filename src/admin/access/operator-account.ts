@@ -19,7 +19,8 @@ const rowSchema = v.object({ name: text, salt: hex, scrypt: hex });
 /** The rules are those of an access key, because a server's root user is one too. No message repeats a value. @throws OperatingError EINVAL */
 export function checkOperator(name: string, password: string): void {
   if (!KEY_ID.test(name)) refuse('EINVAL', 'the user name is not valid', 'Use 3 to 128 letters, digits and the characters _ + . @ -');
-  const [least, most] = [Buffer.byteLength(password.trim()), Buffer.byteLength(password)];
+  const least = Buffer.byteLength(password.trim());
+const most = Buffer.byteLength(password);
   if (least < PASSWORD_BYTES.min || most > PASSWORD_BYTES.max || /\p{Cc}/u.test(password))
     refuse('EINVAL', `the password must be one line of ${PASSWORD_BYTES.min} to ${PASSWORD_BYTES.max} bytes`);
 }

@@ -115,7 +115,8 @@ export async function testPolicy(context: AccessContext, request: Request): Prom
   if (action === 's3:ListAllMyBuckets' && decision.allowed && decision.by === 'default') notes.add("It lists only the user's own buckets.");
   const ofBucket = bucket && resourceArn(bucket.name, targetOf(action) === 'object' ? key : '');
   const subject = { action, resource: ofBucket ?? (role === undefined ? '*' : roleArn(role.name)) };
-  const [refusal, reason] = [refusalOf(identity, wanted), explain(decision, action)];
+  const refusal = refusalOf(identity, wanted);
+const reason = explain(decision, action);
   if (refusal !== undefined) {
     const rest = { policy: null, statement: null, notes: [`Apart from that, ${reason}.`, ...notes] };
     return { allowed: false, ...subject, reason: refusal, decided_by: 'credentials', ...rest };

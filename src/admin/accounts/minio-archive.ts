@@ -58,7 +58,10 @@ export type MinioArchive = v.InferOutput<typeof archiveSchema>;
 
 /** Returns an upper bound of the items in a JSON text. A comma in a string counts too, because a mapping is split at its commas. */
 async function countItems(name: string, json: Buffer, clock: Clock): Promise<number> {
-  let [items, nesting, inString, isEscaped] = [0, 0, false, false];
+  let items = 0;
+let nesting = 0;
+let inString = false;
+let isEscaped = false;
   for (let at = 0; at < json.length; at += IAM_STEP_BYTES) {
     for (const character of json.toString('latin1', at, at + IAM_STEP_BYTES)) {
       if (character === ',') items++;
@@ -66,7 +69,10 @@ async function countItems(name: string, json: Buffer, clock: Clock): Promise<num
       else if (character === '"') inString = !inString;
       else if (inString) isEscaped = character === '\\';
       else if (character === '}' || character === ']') nesting--;
-      else if (character === '{' || character === '[') [items, nesting] = [items + 1, nesting + 1];
+      else if (character === '{' || character === '[') {
+items = items + 1;
+nesting = nesting + 1;
+}
       if (nesting > IAM_NESTING_MAX) refuse('EINVAL', `${name} in the archive is nested too deeply`, HINT);
     }
     await clock.yield();

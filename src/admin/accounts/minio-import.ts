@@ -142,7 +142,8 @@ class Importer {
 
   /** Returns the valid keys that MinIO may have revoked. A user counts as MinIO's by its name, or by the dialect of its policies. */
   #missingKeys(edit: AccountEdit): AccessKey[] {
-    const [users, keys] = [this.archive['users.json'], this.archive['svcaccts.json']];
+    const users = this.archive['users.json'];
+const keys = this.archive['svcaccts.json'];
     const imported = new Set(edit.policies().flatMap(({ name, document }) => (/"Dialect":\s*"MinIO"/.test(document) ? name : [])));
     return edit.accessKeys().filter(({ id, user: name, disabled, expiresSeconds = Infinity }) => {
       const user = edit.user(name);
@@ -322,7 +323,9 @@ export async function importFromMinio(
   await importer.run();
   let bytes = 0;
   const fits = (note: string): boolean => (bytes += Buffer.byteLength(note)) <= IMPORT_NOTES_BYTES_MAX;
-  const [missing, skipped, warnings] = [importer.missing.filter(fits), importer.skipped.filter(fits), importer.warnings.filter(fits)];
+  const missing = importer.missing.filter(fits);
+const skipped = importer.skipped.filter(fits);
+const warnings = importer.warnings.filter(fits);
   const omitted =
     importer.missing.length - missing.length + importer.skipped.length + importer.warnings.length - skipped.length - warnings.length;
   return { dry_run: options.dryRun, counts: importer.counts, missing, skipped, warnings, omitted };

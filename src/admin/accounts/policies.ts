@@ -57,7 +57,9 @@ function changeAttachments(edit: AccountEdit, request: Parsed<typeof attachmentF
     const absent = (policy: string): string => `the policy "${policy}" is not attached to the ${kind} "${holder.name}"`;
     return { ...holder, policies: without(holder.policies, policies, absent, `"ostraka ${kind} show" lists what is attached.`) };
   };
-  const [users, groups, roles] = [rowsToChange(request.users), rowsToChange(request.groups), rowsToChange(request.roles)];
+  const users = rowsToChange(request.users);
+const groups = rowsToChange(request.groups);
+const roles = rowsToChange(request.roles);
   for (const name of users) edit.putUser(changed('user', userNamed(edit, name)));
   for (const name of groups) edit.putGroup(changed('group', groupNamed(edit, name)));
   for (const name of roles) edit.putRole(changed('role', roleNamed(edit, name)));

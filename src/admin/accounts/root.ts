@@ -14,7 +14,8 @@ export const ROOT_USER = 'root';
 const ROOT_KEYS_MAX = 100;
 
 function isCurrent(accounts: AccountView, id: string, secret: string): boolean {
-  const [key, user] = [accounts.accessKey(id), accounts.user(ROOT_USER)];
+  const key = accounts.accessKey(id);
+const user = accounts.user(ROOT_USER);
   const isUsable = key?.user === ROOT_USER && key.secret === secret && !key.disabled && key.expiresSeconds === undefined;
   return isUsable && user?.disabled === false && user.policies.includes('admin');
 }

@@ -17,7 +17,8 @@ export async function unzip(bytes: Buffer, names: readonly string[], bytesMax: n
     const zip = await yauzl.fromBufferPromise(bytes);
     for await (const entry of zip.eachEntry()) {
       if (!names.includes(entry.fileName)) continue;
-      if ((totalBytes += entry.uncompressedSize) > bytesMax) refuse('EFBIG', `the files in the archive have more than ${bytesMax} bytes`);
+      totalBytes += entry.uncompressedSize;
+if (totalBytes > bytesMax) refuse('EFBIG', `the files in the archive have more than ${bytesMax} bytes`);
       const content = await buffer(await zip.openReadStreamPromise(entry));
       files.set(entry.fileName, crc32(content) === entry.crc32 ? content : damaged());
     }

@@ -43,7 +43,8 @@ export class ControlAudit {
       throw thrown;
     }
     for (const name of running.answer) {
-      const [value, before] = [fieldsOf(answer)[name], action.details[detailName(action.operation, name)]];
+      const value = fieldsOf(answer)[name];
+const before = action.details[detailName(action.operation, name)];
       // The counts of the steps add up.
       const total = continued && typeof value === 'number' && typeof before === 'number' ? value + before : value;
       action.details[detailName(action.operation, name)] = total ?? before;

@@ -84,7 +84,8 @@ export class PagedTask<Item, State> {
         };
       });
     if (this.#failure !== undefined && this.#items.length === 0) throw this.#failure;
-    let [count, length] = [0, 0];
+    let count = 0;
+let length = 0;
     for (; count < this.#items.length && length < PAGE_LENGTH; count++) length += this.#items[count]?.length ?? 0;
     const items = this.#items.splice(0, count).map(({ item }) => item);
     this.#length -= length;

@@ -26,7 +26,8 @@ export function judgeDirectory(path: string, { mounts, configured, disks }: Surr
     refuse('EINVAL', 'a disk of the pool lies at this address', 'Choose a directory on another disk.');
   const { device, type = '' } = mountOf(mounts, path) ?? {};
   const shares = (other: string): boolean => mountOf(mounts, other)?.device === device;
-  const [warnings, disk] = [[] as string[], disks.find(shares)];
+  const warnings: string[] = [];
+const disk = disks.find(shares);
   if (shares('/')) warnings.push(`${path} is on the system's own file system. If it should be on another disk, that disk is not mounted.`);
   if (disk !== undefined) warnings.push(`${path} is on the same file system as the pool's disk ${disk}, and would be lost with it.`);
   if (/^(tmpfs|ramfs)$/.test(type)) warnings.push(`${path} is in memory, so the backup is lost when this machine restarts.`);
@@ -40,7 +41,8 @@ export function judgeDirectory(path: string, { mounts, configured, disks }: Surr
  * @throws OperatingError ENXIO if neither exists; EINVAL if it is in the pool's own mount
  */
 export async function reachDirectory({ mount, clock }: Host, address: string, signal: AbortSignal): Promise<void> {
-  const [place, mounts] = [await mount?.place(), await mountTable()];
+  const place = await mount?.place();
+const mounts = await mountTable();
   const refuseOwnMount = (path: string): void => {
     if (place !== undefined && mountOf(mounts, path)?.device === mountOf(mounts, place)?.device)
       refuse('EINVAL', 'the directory of the backup is inside the pool itself', 'Choose a directory on another disk.');

@@ -177,7 +177,8 @@ const streamOperations = [
     ...transfer,
     audit: { fields: ['snapshot', 'since', 'path', 'accounts'], answer: ['outcome'] },
     async run(host, { snapshot, since, resume, accounts, plain, ...request }, { connection }) {
-      const [{ site }, { resumed, send, withoutSnapshot }] = [host.backups, await streams()];
+      const { site } = host.backups;
+const { resumed, send, withoutSnapshot } = await streams();
       const named = (name: string) =>
         host.pool.namespace.snapshots.get(name) ??
         refuse('ENOENT', `there is no snapshot "${name}"`, '"ostraka snapshot list POOL" shows the snapshots.');
@@ -204,7 +205,8 @@ const streamOperations = [
     ...transfer,
     audit: { fields: ['into', 'force', 'accounts'], answer: ['outcome'] },
     async run(host, request, { connection }) {
-      const [options, { receive }] = [{ ...request, into: namesOf(request.into) }, await streams()];
+      const options = { ...request, into: namesOf(request.into) };
+const { receive } = await streams();
       return TransferTask.begin(host, connection, async (work, { input }) => ({
         received: await receive(host.backups.site, options, input, work),
       }));

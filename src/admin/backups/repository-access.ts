@@ -39,7 +39,8 @@ export async function examine(
   whole?: string,
 ): Promise<{ warnings: string[]; slot: KeySlot | undefined }> {
   const outer = { ...destination, address: whole ?? destination.address };
-  const [warnings, options] = [await examinePlace(host, outer, work), optionsOf(host, destination, work)];
+  const warnings = await examinePlace(host, outer, work);
+const options = optionsOf(host, destination, work);
   if (whole !== undefined && host.cluster?.partition !== 0) return { warnings, slot: undefined };
   if (whole !== undefined && (await readRepositoryHeader(optionsOf(host, outer, work)).catch(ignoreFailure)) !== undefined)
     refuse('EEXIST', 'the address holds the backup of a single pool or partition', 'Give the backup of the cluster another address.');

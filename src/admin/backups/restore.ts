@@ -22,7 +22,7 @@ export const restoreOperations = [
     changes: true,
     request: {
       name: about('A backup of this pool, in place of `address`, `key` and `credentials`.', v.optional(text)),
-      ...{ address: v.optional(address), key, credentials, limit, into: path, accounts: off },
+      address: v.optional(address), key, credentials, limit, into: path, accounts: off,
       path: about('A directory or a file, from the top of the tree that was copied.', v.optional(path, '/')),
       exact: about('Brings back locks, buckets, versions and permissions as they were, wherever the files go.', v.optional(flag)),
       at: about('Seconds since 1970. The default is the newest point.', v.optional(integer(0, SECONDS_MAX))),

@@ -64,7 +64,7 @@ export const setUpOperations = [
     extraScope: directoryScope,
     changes: true,
     request: {
-      ...{ name: text, address, key, credentials, limit },
+      name: text, address, key, credentials, limit,
       header: about('Creates the repository with this header.', v.optional(repositoryHeaderSchema)),
       secret: about(
         'The text of the key, in place of `key` and `header`, or null for no encryption. The daemon opens or creates the repository.',

@@ -38,7 +38,8 @@ const shown = ({ start, end }: KeySpan): { start: string; end: string | null } =
 
 export async function rangesReport(host: Host, name: string): Promise<RangesReport> {
   const { layout, failure } = await clusterOf(host).ranges.status(name);
-  const [{ ranges, move }, error] = [layout, failure === undefined ? null : { code: failure.code, message: failure.message }];
+  const { ranges, move } = layout;
+const error = failure === undefined ? null : { code: failure.code, message: failure.message };
   return {
     bucket: name,
     ranges: ranges.map((range) => ({ ...shown(range), partition: range.partition })),

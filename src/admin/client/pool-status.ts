@@ -149,7 +149,8 @@ export async function refuseWaitingMount({ name, lastMountpoint }: PoolDefinitio
  * @throws OperatingError EBUSY if a process has locked the pool's disks
  */
 export async function refuseOpenPool(definition: PoolDefinition): Promise<void> {
-  const [{ name }, owner] = [definition, await ownerOf(definition)];
+  const { name } = definition;
+const owner = await ownerOf(definition);
   if (owner === undefined) return;
   throw new OperatingError('EBUSY', `pool "${name}" is open, but ${await describeProcess(owner)} cannot be reached from here`, {
     hint: 'It may be shutting down, so try again in a moment. If this persists, run the command as the user who mounted the pool, with the same OSTRAKA_RUN_DIR and OSTRAKA_STATE_DIR.',

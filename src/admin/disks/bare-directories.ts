@@ -14,7 +14,8 @@ const isNoVolume = (mounts: readonly MountEntry[], path: string): boolean =>
 
 /** A disk on a bare mount point, or in a container's own files, would hide the real one and be lost. @throws OperatingError ENXIO */
 export async function refuseBareDirectories(directories: readonly string[], outcome = 'No pool was created.'): Promise<void> {
-  const [mounts, physical] = [await mountTable(), await pathResolver()];
+  const mounts = await mountTable();
+const physical = await pathResolver();
   const real = async (path: string): Promise<string> => (await physical(path)).path;
   const isMounted = (point: string): boolean => mounts.some(({ mountpoint, type }) => mountpoint === point && type !== 'autofs');
   const unmounted = (await Promise.all((await configuredMountpoints()).map(real))).filter((point) => point !== '/' && !isMounted(point));
@@ -40,7 +41,9 @@ export async function fleetingDirectories(
   needsVolume: boolean,
   disks: readonly string[],
 ): Promise<Map<string, string>> {
-  const [mounts, physical, found] = [await mountTable(), await pathResolver(), new Map<string, string>()];
+  const mounts = await mountTable();
+const physical = await pathResolver();
+const found = new Map<string, string>();
   for (const directory of directories) {
     const { path } = await physical(directory);
     const disk = disks.includes(directory)

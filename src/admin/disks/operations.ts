@@ -55,7 +55,8 @@ export const diskOperations = [
     answer: diskAnswerSchema,
     audit: { fields: ['directory', 'zone', 'group'] },
     async run(host, request) {
-      const [{ pool }, members] = [host, await prepare(host)];
+      const { pool } = host;
+const members = await prepare(host);
       const added = newDiskOf(request);
       await refuseBare(host, added.directory);
       const warnings = await host.checkNewDisk(pool, added.directory, added.zone);
@@ -106,7 +107,8 @@ export const diskOperations = [
     answer: diskAnswerSchema,
     audit: { fields: ['disk', 'directory', 'force', 'group'] },
     async run(host, request) {
-      const [{ pool }, members] = [host, await prepare(host)];
+      const { pool } = host;
+const members = await prepare(host);
       const { number, zone } = memberNamed(pool, request.disk);
       const newGroup = request.group === undefined ? undefined : parseGroup(request.group);
       const added = { directory: normalised(request.directory), zone: undefined, group: newGroup };
@@ -127,7 +129,8 @@ export const diskOperations = [
     answer: diskAnswerSchema,
     audit: { fields: ['disk', 'force'] },
     async run(host, request) {
-      const [{ pool }, members] = [host, await prepare(host)];
+      const { pool } = host;
+const members = await prepare(host);
       const found = memberNamed(pool, request.disk);
       // A drain moves only the data that the index knows (I14).
       if (pool.namespace.gate.undecided && !request.force && found.role === 'data' && pool.diskSet.disk(found.number) !== undefined)
@@ -166,7 +169,8 @@ export const diskOperations = [
     answer: v.object({ group: v.nullable(text), voters: texts }),
     audit: { fields: ['group'] },
     async run(host, request) {
-      const [{ pool }, name] = [host, parseGroup(request.group)];
+      const { pool } = host;
+const name = parseGroup(request.group);
       if (pool.log.external !== undefined) throw new OperatingError('ENOTSUP', 'a cluster keeps its index in etcd and on its nodes');
       const members = await prepare(host);
       await members.placeIndex(name);

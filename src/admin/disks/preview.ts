@@ -17,7 +17,9 @@ export async function previewNewDisk(pool: Pool, added: Pick<ForecastDisk, 'dire
   const probes = await Promise.all(members.map(async ({ disk }) => disk && probeDisk(disk)));
   const disks: ForecastDisk[] = [];
   for (const [index, { member, reservedBytes }] of members.entries()) {
-    const [probe, active, group] = [probes[index], member.state === 'active', defined.groupOf(member.number)];
+    const probe = probes[index];
+const active = member.state === 'active';
+const group = defined.groupOf(member.number);
     if (probe?.outcome === 'answered')
       disks.push({ ...member, ...probe.capacity, freeBytes: probe.capacity.freeBytes + reservedBytes, group, active });
     else if (active) warnings.push(`disk ${member.number} cannot be measured, so the figures leave it out.`);

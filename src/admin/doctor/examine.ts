@@ -190,7 +190,8 @@ function coverage({ status: { pool, backups } }: Evidence): Verdict | undefined 
 
 function backupState({ status: { pool }, now, fleeting }: Evidence, backup: BackupReport): Verdict {
   const { name, last_good: good, last_failure: failure, every_seconds: every } = backup;
-  const [run, warnings] = [`backup run ${pool} ${name}`, backupWarnings(backup, pool).join(' ')];
+  const run = `backup run ${pool} ${name}`;
+const warnings = backupWarnings(backup, pool).join(' ');
   const flaw = fleeting?.get(backup.target);
   if (flaw !== undefined) return open(backup.target, `Backup "${name}" ${flaw}.`, addBackup(pool), 'backup-add');
   if (warnings !== '')

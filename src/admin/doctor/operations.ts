@@ -41,7 +41,8 @@ async function fleetingPlaces(host: Host, { disks, survival }: StatusReport, bac
 
 async function findings(host: Host): Promise<Finding[]> {
   const { pool, clock, backups, events, scheduler } = host;
-  const [status, definitions] = [await host.status(), await backups.definitions.all().catch(orElse([]))];
+  const status = await host.status();
+const definitions = await backups.definitions.all().catch(orElse([]));
   const backupKeys = definitions.flatMap(({ name, target: { key, sealed, address } }) =>
     key?.master === undefined && sealed === undefined ? [] : [[name, key?.slot ? slotFingerprint(key.slot) : address] as const],
   );

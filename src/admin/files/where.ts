@@ -91,7 +91,9 @@ export async function describeInode(pool: Pool, ino: number, name: string): Prom
   const wanted = ATTRIBUTES.find((each) => each === name);
   if (wanted === undefined || !isRegular((await pool.namespace.getattr(ino)).mode)) return undefined;
   let extents = 0;
-  const [codes, blobs, disks] = [new Set<string>(), new Set<number>(), new Set<number>()];
+  const codes = new Set<string>();
+const blobs = new Set<number>();
+const disks = new Set<number>();
   for (let from: number | undefined = 0; from !== undefined;) {
     const page = await pool.namespace.placement(ino, from);
     extents += page.extents;

@@ -95,7 +95,8 @@ export class ApiServer {
     const { steps, closesServers, json } = first.operation;
     const caller = { uid: ownUid(), user: userOf(token), address: client.address };
     const task = steps && headers.has(TASK_HEADER) ? `${token.sha256} ${headers.get(TASK_HEADER)}` : undefined;
-    let [begun, continues] = [false, false];
+    let begun = false;
+let continues = false;
     try {
       const answer = await this.#connections.run(task, async (connection) => {
         begun = true;

@@ -50,7 +50,8 @@ export class AdminClient {
    */
   async call<V extends Verb>(verb: V, fields: InputOf<V>, { task, signal }: CallOptions = {}): Promise<AnswerOf<V>> {
     const headers = { ...this.#headers, ...(task !== undefined && { [TASK_HEADER]: task }) };
-    let status: number, body: string;
+    let status: number;
+let body: string;
     try {
       const { pathname: path } = new URL(verb, this.#base);
       const response = await this.#http.send({

@@ -19,8 +19,8 @@ import { lookUp } from '../api/paths.js';
 const { kind, state, priority, message, result } = jobReportSchema.entries;
 const amounts = { doneBytes: count, doneItems: count, message, result };
 const jobSchema = v.object({
-  ...{ kind, state, priority, ...amounts, totalBytes: count, totalItems: count, ratePerSecond: decimal },
-  ...{ secondsLeft: v.nullable(decimal), startedAt: v.nullable(count), finishedAt: v.nullable(count) },
+  kind, state, priority, ...amounts, totalBytes: count, totalItems: count, ratePerSecond: decimal,
+  secondsLeft: v.nullable(decimal), startedAt: v.nullable(count), finishedAt: v.nullable(count),
 });
 const runSchema = v.object({ outcome: v.picklist(['done', 'failed', 'cancelled']), startedAt: count, finishedAt: count, ...amounts });
 
@@ -48,7 +48,7 @@ async function dedupOptions(pool: Pool, { path, ...options }: JobOptions = {}): 
 }
 
 const taskSchema = v.object({
-  ...{ name: text, description: text, state: v.picklist(['idle', 'running', 'failing', 'held', 'stopped']) },
+  name: text, description: text, state: v.picklist(['idle', 'running', 'failing', 'held', 'stopped']),
   last_success_at: about('Seconds since 1970.', v.nullable(count)),
   reason: about('Why the task fails or is held.', v.nullable(text)),
 });

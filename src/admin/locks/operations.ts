@@ -71,8 +71,8 @@ const steps: Steps<{ readonly lock: Infer<typeof lockSchema> }, Infer<typeof ste
   verb: 'lock-tree',
   next: (step, { lock }) => (step.cursor.length === 0 ? undefined : { cursor: step.cursor, lock }),
   join: (a, b) => ({
-    ...{ changed: a.changed + b.changed, unchanged: a.unchanged + b.unchanged, refused: a.refused + b.refused },
-    ...{ refusal: a.refusal ?? b.refusal, found: a.found + b.found, cursor: b.cursor },
+    changed: a.changed + b.changed, unchanged: a.unchanged + b.unchanged, refused: a.refused + b.refused,
+    refusal: a.refusal ?? b.refusal, found: a.found + b.found, cursor: b.cursor,
   }),
 };
 const changing = { access: 'token', changes: true, answer: stepSchema, steps } as const;

@@ -101,11 +101,14 @@ export class BackupCopies {
 
   /** Returns all bytes of an extent. Those that can be read come from the pool, and the backup must not contradict them. */
   async fetch(file: LostFile, lost: LostExtent, candidate: Candidate): Promise<Buffer | undefined> {
-    const [{ inode }, { offset, bytes }, parts] = [file, lost.extent, [] as Buffer[]];
+    const { inode } = file;
+const { offset, bytes } = lost.extent;
+const parts: Buffer[] = [];
     const span = { start: offset, end: offset + bytes };
     const isSame = candidate.tree !== undefined && (await this.#isUnchanged(file, candidate.tree, span));
     const whole = await this.#read(candidate, span);
-    let [start, isProved] = [offset, true];
+    let start = offset;
+let isProved = true;
     for (const { bytes: length, data } of lost.pieces) {
       const range = { start, end: (start += length) };
       let copy = whole && { ...whole, data: whole.data.subarray(range.start - offset, range.end - offset) };

@@ -25,10 +25,14 @@ export async function putBackFrom(
   const lostNow = async () => (await lostBlobs(pool)).add(GIVEN_UP);
   const measure = async (): Promise<{ count: number; bytes: number }> => {
     const sum = { count: 0, bytes: 0 };
-    for await (const { bytes } of filesWith(pool, await lostNow())) [sum.count, sum.bytes] = [sum.count + 1, sum.bytes + bytes];
+    for await (const { bytes } of filesWith(pool, await lostNow())) {
+sum.count = sum.count + 1;
+sum.bytes = sum.bytes + bytes;
+}
     return sum;
   };
-  const [before, repairs] = [await measure(), new SharedRepairs(pool)];
+  const before = await measure();
+const repairs = new SharedRepairs(pool);
   if (before.count > 0) checkDisks(pool.diskSet);
   const { hasUnverified } = await changing(pool, (open) =>
     backups.readFrom(backup.target, backup.limit, work, async (destination) => {
@@ -45,7 +49,8 @@ export async function putBackFrom(
       return { hasUnverified: copies.hasUnverified, incomplete: undefined };
     }),
   );
-  const [left, { files }] = [await measure(), await list(pool, await lostNow())];
+  const left = await measure();
+const { files } = await list(pool, await lostNow());
   const paths = files.map(({ path, ino }) => (path === null ? `(inode ${ino})` : `/${toText(path)}`));
   return {
     files: Math.max(0, before.count - left.count),

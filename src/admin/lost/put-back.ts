@@ -64,7 +64,9 @@ export async function putBack(pool: Pool, file: LostFile, path: string, unverifi
   try {
     const { size, ctimeNs } = await handle.stat({ bigint: true });
     const copy = new Copy(handle, ctimeNs);
-    let [extents, bytes, digestedBytes] = [0, 0, 0];
+    let extents = 0;
+let bytes = 0;
+let digestedBytes = 0;
     if (Number(size) !== file.inode.size) differs(`it has ${size} bytes instead of ${file.inode.size}`);
     for await (const lost of file.lostExtents()) {
       extents++;
@@ -101,7 +103,8 @@ export async function matchesDigests(poolId: Uuid, { extent, location }: LostExt
   if (location?.digests === undefined || location.codec !== 0) return false;
   const { shardBytes } = geometryOf(location);
   for (let shard = 0; shard * shardBytes < location.bytes; shard++) {
-    const [start, end] = [shard * shardBytes, Math.min(location.bytes, (shard + 1) * shardBytes)];
+    const start = shard * shardBytes;
+const end = Math.min(location.bytes, (shard + 1) * shardBytes);
     if (start < extent.blobOffset || end > extent.blobOffset + extent.bytes) continue;
     const offset = extent.offset + start - extent.blobOffset;
     const padded = Buffer.concat([await copy.read(offset, end - start)], shardBytes);

@@ -148,7 +148,8 @@ async function carryOut(
   const total = disks.reduce((sum, disk) => sum + fileCount(disk), 0);
   let done = 0;
   const kept = await destroyDisks(disks, () => {
-    progress(++done, total);
+    done++;
+progress(done, total);
   });
   await steps?.after();
   return { ...plan, kept };

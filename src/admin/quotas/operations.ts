@@ -55,7 +55,8 @@ async function list(host: Host, from: number): Promise<QuotaAnswer> {
 }
 
 async function reports({ pool, mount, clock }: Host, rows: readonly [number, Quota][]): Promise<QuotaReport[]> {
-  const [mountpoint, directories] = [mount?.mountpoint, rows.map(([quota]) => quota)];
+  const mountpoint = mount?.mountpoint;
+const directories = rows.map(([quota]) => quota);
   const paths = await directoryPaths(pool.index, clock, directories);
   return rows.map(([quota, row]) => {
     const path = paths.get(quota);

@@ -56,7 +56,8 @@ export class ConsoleRunner<Server extends Pick<S3Server, 'url' | 'close'>> exten
 
   /** Returns a link that leads to this server. @throws OperatingError ENOTCONN unless the console runs */
   protected async link(create: (server: Server) => Promise<{ secret: string; expiresSeconds: number }>): Promise<LoginReport> {
-    const [{ settings, server, failure }, pool] = [this, this.#pool];
+    const { settings, server, failure } = this;
+const pool = this.#pool;
     if (settings === undefined)
       throw new OperatingError('ENOTCONN', `the console of pool "${pool}" is not enabled`, {
         hint: `Run "ostraka console enable ${pool}".`,

@@ -55,7 +55,8 @@ export class S3Runner extends ServerRunner<S3Settings, S3Server> {
   }
 
   get report(): S3Report | null {
-    const [report, website] = [s3Report(this.settings, this.server, this.failure?.message), this.#websiteReport()];
+    const report = s3Report(this.settings, this.server, this.failure?.message);
+const website = this.#websiteReport();
     return report && website ? { ...report, website } : report;
   }
 

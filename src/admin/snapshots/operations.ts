@@ -81,7 +81,8 @@ export const snapshotOperations = [
       existed: about('False if this pool was created later.', flag),
     }),
     async run({ pool }, { time }) {
-      const [{ btime }, found] = [await pool.namespace.getattr(ROOT_INO), scheduledAt(pool.namespace.snapshots.all(), time)];
+      const { btime } = await pool.namespace.getattr(ROOT_INO);
+const found = scheduledAt(pool.namespace.snapshots.all(), time);
       return { scheduled: found === undefined ? null : snapshotReport(found, pool), existed: (btime?.seconds ?? 0) <= time };
     },
   }),

@@ -40,7 +40,8 @@ export type RollbackItem = Infer<typeof rollbackItemSchema>;
 
 export function summaryTask(host: Host, request: Parsed<typeof rollbackFields>): PagedTask<never, RollbackSummary> {
   const { rollbacks, snapshots } = host.pool.namespace;
-  const [snapshot, top] = [snapshotNamed(host, request.name), storedPath(request.path, request.escaped === true)];
+  const snapshot = snapshotNamed(host, request.name);
+const top = storedPath(request.path, request.escaped === true);
   const isInside = (path: readonly string[] | undefined): boolean => path !== undefined && top.every((name, depth) => path[depth] === name);
   const counts = { added: 0, changed: 0, removed: 0, renamed: 0 };
   return new PagedTask<never, RollbackSummary>(host.clock, counts, async (task) => {
@@ -57,7 +58,8 @@ export function summaryTask(host: Host, request: Parsed<typeof rollbackFields>):
 
 export function rollbackTask(host: Host, request: Parsed<typeof rollbackFields>): PagedTask<RollbackItem, RollbackState> {
   const { rollbacks, snapshots } = host.pool.namespace;
-  const [snapshot, top] = [snapshotNamed(host, request.name), storedPath(request.path, request.escaped === true)];
+  const snapshot = snapshotNamed(host, request.name);
+const top = storedPath(request.path, request.escaped === true);
   const named = (time: string): string => `before-rollback-${time}`;
   const presentName = named(timeName(host.clock.now().seconds, (time) => snapshots.get(named(time)) !== undefined));
   const none = { present: null, restored: 0, removed: 0, moved: 0, failed: 0, omitted: 0, fraction: 0 };

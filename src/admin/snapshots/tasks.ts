@@ -94,7 +94,8 @@ export function restoreTask(
 
 export function deleteTask(host: Host, name: string): PagedTask<never, DeletionState> {
   const { pool, clock, log } = host;
-  const [store, snapshot] = [pool.namespace.snapshots, snapshotNamed(host, name)];
+  const store = pool.namespace.snapshots;
+const snapshot = snapshotNamed(host, name);
   const { held_until: heldUntil } = snapshotReport(snapshot, pool);
   if (heldUntil !== null) throw new OperatingError('EPERM', `snapshot "${name}" is held until ${formatMoment(heldUntil * 1000)}`);
   return new PagedTask<never, DeletionState>(clock, { deleted: false, done_bytes: 0, total_bytes: null }, async (task) => {

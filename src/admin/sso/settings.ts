@@ -82,7 +82,7 @@ export function providerReport(provider: Provider): ProviderReport {
     client_id: settings.clientId,
     has_secret: secrets?.clientSecret !== '',
     secrets_readable: secrets !== undefined,
-    ...{ label, audiences, scopes },
+    label, audiences, scopes,
     name_claim: settings.nameClaim,
     groups_claim: settings.groupsClaim,
     policy_claim: settings.policyClaim,
@@ -92,7 +92,7 @@ export function providerReport(provider: Provider): ProviderReport {
     allow_http: settings.allowHttp,
     console,
     client_auth: settings.clientAuth,
-    ...{ uid, gid },
+    uid, gid,
   };
 }
 
@@ -132,7 +132,7 @@ export function changedSettings(before: Settings, change: SettingsChange): Setti
     groupMap: change.groupMap ?? before.groupMap,
     adminGroups: distinct(change.adminGroups ?? before.adminGroups),
     ca: change.ca === undefined ? before.ca : certificatesIn(change.ca),
-    ...{ allowHttp, console, clientAuth },
+    allowHttp, console, clientAuth,
     uid: change.uid ?? before.uid,
     gid: change.gid ?? before.gid,
   };

@@ -28,7 +28,8 @@ export async function readTokens(view: Pick<IndexStore, 'get'>): Promise<readonl
   if (json === last?.json) return last.tokens;
   const parsed = v.safeParse(v.pipe(text, v.parseJson(), storedSchema), json);
   if (!parsed.success) throw new DecodeError('the tokens in the index cannot be read');
-  return (last = { json, tokens: parsed.output }).tokens;
+  last = { json, tokens: parsed.output };
+return last.tokens;
 }
 
 /** Resolves when the change is durable. */

@@ -10,7 +10,8 @@ import type { Host } from '../api/host.js';
 import { ofBucket, operation } from '../api/operation.js';
 
 /** A report looks at this many keys, and names this many private ones. */
-const [EXAMINED_KEYS_MAX, NAMED_KEYS_MAX] = [10_000, 10];
+const EXAMINED_KEYS_MAX = 10_000;
+const NAMED_KEYS_MAX = 10;
 
 const privateFilesSchema = v.object({ served: flag, keys: about('The first few.', texts), complete: about('There are no others.', flag) });
 const reportSchema = v.object({
@@ -26,7 +27,8 @@ async function privateFilesOf({ store, clock }: Host, bucket: Bucket): Promise<I
   for (let after: string | undefined = '', examined = 0; after !== undefined; await clock.yield()) {
     const page = await store.list(bucket, { prefix: '', delimiter: '', after, limit: 100 });
     for (const { key } of page.objects) {
-      if (++examined > EXAMINED_KEYS_MAX || found.keys.length === NAMED_KEYS_MAX) return { ...found, complete: false };
+      examined++;
+if (examined > EXAMINED_KEYS_MAX || found.keys.length === NAMED_KEYS_MAX) return { ...found, complete: false };
       const info = await store.head(bucket, key).catch(ignoreFailure);
       if (info?.isPrivate === true) found.keys.push(key);
       found.complete &&= info !== undefined;

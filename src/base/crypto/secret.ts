@@ -28,7 +28,8 @@ function textOf(raw: Buffer): string | undefined {
 /** Removes white space, byte order marks and other invisible characters from both ends. */
 function trimmed(text: string): string {
   const isStray = (at: number): boolean => /[\s\u200b\u200e\u200f\u2060]/.test(text.charAt(at));
-  let [start, end] = [0, text.length];
+  let start = 0;
+let end = text.length;
   while (start < end && isStray(start)) start++;
   while (start < end && isStray(end - 1)) end--;
   return text.slice(start, end);
@@ -45,7 +46,8 @@ export class Secret {
 
   /** Text loses its trailing line ends and is normalised (NFKC), so that it does not matter how it was typed or saved. */
   constructor(given: Uint8Array | string) {
-    const raw = (this.#given = Buffer.from(given));
+    const raw = Buffer.from(given);
+this.#given = raw;
     if (!isUtf8(raw)) {
       this.#bytes = raw;
       this.isRandom = looksRandom(raw);

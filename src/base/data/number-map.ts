@@ -50,7 +50,8 @@ export class NumberMap<V> {
     if (this.#used === this.#capacity) this.#makeRoom();
     this.#keys[this.#used] = key;
     this.#values[this.#used] = value;
-    this.#place(key, ++this.#used);
+    this.#used++;
+this.#place(key, this.#used);
     this.#size++;
   }
 
@@ -97,7 +98,8 @@ export class NumberMap<V> {
       const key = keys[from] as number;
       keys[to] = key;
       values[to] = value;
-      this.#place(key, ++to);
+      to++;
+this.#place(key, to);
     }
     keys.length = values.length = Math.min(keys.length, capacity);
     values.fill(undefined, to);

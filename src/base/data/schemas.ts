@@ -12,7 +12,9 @@ export const uuid: v.GenericSchema<unknown, Uuid> = v.custom<Uuid>(
 );
 
 /** The parts of the schemas of requests and answers. A `count` is a whole number, and a `decimal` need not be one. */
-export const [text, flag, decimal] = [v.string(), v.boolean(), v.number()];
+export const text = v.string();
+export const flag = v.boolean();
+export const decimal = v.number();
 export const count = v.pipe(v.number(), v.integer());
 export const texts = v.array(text);
 

@@ -2,7 +2,8 @@
 
 /** Returns the first index for which `isBefore` is false, or `length`. It must be false for all later indexes too. */
 export function partitionPoint(length: number, isBefore: (at: number) => boolean): number {
-  let [low, high] = [0, length];
+  let low = 0;
+let high = length;
   while (low < high) {
     const middle = (low + high) >>> 1;
     if (isBefore(middle)) low = middle + 1;

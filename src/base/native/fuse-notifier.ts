@@ -32,7 +32,8 @@ export class FuseNotifier {
     const socket = this.#closed ? undefined : await (this.#socket ??= this.#connect());
     // A destroyed socket accepts nothing, and may already have emitted its close event.
     if (socket === undefined || socket.destroyed || this.#closed) return errnoNumber(this.#closed ? 'ENODEV' : 'EAGAIN');
-    const number = (this.#last = (this.#last + 1) % 2 ** 32);
+    const number = (this.#last + 1) % 2 ** 32;
+this.#last = number;
     const numbered = Buffer.from(message);
     numbered.writeUInt32LE(number, NUMBER_AT);
     return new Promise((resolve) => {

@@ -260,5 +260,6 @@ let loaded: NativeIo | undefined;
  * @throws OperatingError ENOENT if it was not built
  */
 export function nativeIo(): NativeIo {
-  return (loaded ??= loadNative(builtPath('io', 'ostraka_io.node')) as NativeIo);
+  loaded ??= loadNative(builtPath('io', 'ostraka_io.node')) as NativeIo;
+return loaded;
 }

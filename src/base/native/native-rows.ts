@@ -20,5 +20,6 @@ let loaded: NativeRows | undefined;
  */
 export function nativeRows(): NativeRows {
   const path = builtPath('io', 'ostraka_rows.node');
-  return (loaded ??= { ...(loadNative(path) as Omit<NativeRows, 'path'>), path });
+  loaded ??= { ...(loadNative(path) as Omit<NativeRows, 'path'>), path };
+return loaded;
 }

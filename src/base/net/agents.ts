@@ -40,7 +40,8 @@ export class ProxyFailure extends Error {
 }
 
 function connectToProxy({ protocol, hostname, port }: URL): Socket {
-  const [host, isSecure] = [withoutBrackets(hostname), protocol === 'https:'];
+  const host = withoutBrackets(hostname);
+const isSecure = protocol === 'https:';
   const place = { host, port: Number(port || (isSecure ? 443 : 80)), autoSelectFamilyAttemptTimeout: ADDRESS_ATTEMPT_MS };
   return (isSecure ? connectTls({ ...place, ...identityOf(host), secureContext: trustOf() }) : connect(place)).setNoDelay();
 }
@@ -63,7 +64,8 @@ function forwardPlain(agent: Hooks): void {
     const origin = `http://${authorityOf(place).replace(/:80$/, '')}`;
     const proxy = proxyFor(origin);
     if (proxy === undefined) return add(sent, place);
-    const [login, head] = [basicLogin(proxy), sent.outputData[0]];
+    const login = basicLogin(proxy);
+const head = sent.outputData[0];
     sent.path = origin + sent.path;
     // Node has already queued the head of a request that expects "100 Continue".
     const start = `${sent.method} ${sent.path} HTTP/1.1${login ? `\r\nProxy-Authorization: ${login}` : ''}`;
@@ -94,7 +96,9 @@ function openTunnel(proxy: URL, path: string, opening: Set<ClientRequest>): Prom
 }
 
 function tunnelSecure(agent: Hooks & Pick<HttpAgent, 'destroy'>, ca: string | undefined): void {
-  const [add, secure, destroy] = [agent.addRequest.bind(agent), agent.createConnection.bind(agent), agent.destroy.bind(agent)];
+  const add = agent.addRequest.bind(agent);
+const secure = agent.createConnection.bind(agent);
+const destroy = agent.destroy.bind(agent);
   const opening = new Set<ClientRequest>();
   let trust: SecureContext | undefined;
   agent.addRequest = reporting((sent, place) => add(sent, { ...place, proxy: proxyFor(`https://${authorityOf(place)}`) }));
@@ -115,7 +119,8 @@ function tunnelSecure(agent: Hooks & Pick<HttpAgent, 'destroy'>, ca: string | un
 /** The AWS SDK takes the result as its `requestHandler`. Idle connections do not keep the process alive. */
 export function createAgents({ ca, onread }: AgentOptions = {}): Record<'httpAgent' | 'httpsAgent', HttpAgent> {
   const options = { keepAlive: true, timeout: IDLE_CONNECTION_MS, autoSelectFamilyAttemptTimeout: ADDRESS_ATTEMPT_MS, onread };
-  const [httpAgent, httpsAgent] = [new HttpAgent(options), new HttpsAgent(options)];
+  const httpAgent = new HttpAgent(options);
+const httpsAgent = new HttpsAgent(options);
   forwardPlain(httpAgent as HttpAgent & Hooks);
   tunnelSecure(httpsAgent as HttpsAgent & Hooks, ca);
   return { httpAgent, httpsAgent };

@@ -90,7 +90,8 @@ export async function readBody(body: AsyncIterable<Buffer>, bytesMax = Infinity)
   const pieces: Buffer[] = [];
   let bytes = 0;
   for await (const piece of body) {
-    if ((bytes += piece.length) > bytesMax) refuse('E2BIG', `the answer has more than ${bytesMax} bytes`);
+    bytes += piece.length;
+if (bytes > bytesMax) refuse('E2BIG', `the answer has more than ${bytesMax} bytes`);
     pieces.push(piece);
   }
   return Buffer.concat(pieces);

@@ -45,7 +45,8 @@ export function trustOf(given = NONE): SecureContext {
   const own = given.cert ? given : NONE;
   let trust = contexts.get(own);
   if (trust !== undefined) return trust;
-  contexts.set(own, (trust = createSecureContext(own)));
+  trust = createSecureContext(own);
+contexts.set(own, trust);
   // The option `ca` would replace Node's authorities, and Node 20 has no public call that adds one.
   for (const pem of (installed ??= readInstalled())) (trust.context as { addCACert(pem: string): void }).addCACert(pem);
   return trust;

@@ -42,7 +42,8 @@ export class Supervisor extends InFlight {
   finish(work: () => Promise<unknown>): Promise<unknown> {
     const attempt = work().catch((thrown: unknown) => {
       if (this.#leftovers.size < LEFTOVERS_MAX) this.#leftovers.add(work);
-      const [name, step] = ['leftovers', (): Promise<void> => tryEach(this.#leftovers, (each) => each())];
+      const name = 'leftovers';
+const step = (): Promise<void> => tryEach(this.#leftovers, (each) => each());
       (this.#own.get(name) ?? this.add({ name, what: 'the cleanup after a request', effect: 'writes', step })).fail(thrown);
     });
     this.track(attempt);

@@ -128,7 +128,8 @@ export class Task {
     // Further failures must not put off an attempt that is planned.
     if (this.#error === undefined || this.#running !== undefined) this.#disarm();
     this.#error = error;
-    this.#arm(Math.max(everyMs, backoffMs(retry, ++this.#failures)));
+    this.#failures++;
+this.#arm(Math.max(everyMs, backoffMs(retry, this.#failures)));
   }
 
   /** Waits for the step in progress. */
@@ -151,7 +152,8 @@ export class Task {
   }
 
   async #step(): Promise<void> {
-    const [{ effect, everyMs }, failures] = [this.spec, this.#failures];
+    const { effect, everyMs } = this.spec;
+const failures = this.#failures;
     if (this.context.gate?.refusal(effect) !== undefined) return this.#arm(everyMs ?? TASK_RETRY.firstMs);
     try {
       await this.spec.step(this.#error !== undefined);
@@ -160,7 +162,8 @@ export class Task {
     }
     // A step that was cut short, or during which `fail` was called, is no success.
     if (this.stopped || this.#failures !== failures) return;
-    [this.#error, this.#failures] = [undefined, 0];
+    this.#error = undefined;
+this.#failures = 0;
     if (this.#problem === undefined) this.#succeededAt = this.context.clock.now().seconds;
     if (everyMs !== undefined) this.#arm(everyMs);
   }

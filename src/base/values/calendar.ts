@@ -43,9 +43,11 @@ function parseItem(text: string, { min, max, kind }: Bounds): Field | undefined 
   const [, from, to, every] = new RegExp(String.raw`^${number}(?:\.\.${number})?(?:/${number})?$`).exec(text) ?? [];
   if (from === undefined) return undefined;
   const full = (value: number): number => (kind !== 'year' || value >= 100 ? value : value + (value < 70 ? 2000 : 1900));
-  const [start, step] = [full(Number(from)), Number(every ?? 1)];
+  const start = full(Number(from));
+const step = Number(every ?? 1);
   if (step === 0 || start < min || start > max) return undefined;
-  let [low, high] = [start, start];
+  let low = start;
+let high = start;
   if (to !== undefined) {
     const stop = full(Number(to));
     if (stop < start) return undefined;

@@ -32,7 +32,8 @@ export function parseDuration(text: string): number | undefined {
     if (name === 'M') throw ambiguous(text, '"M" may mean minutes or months', plain.replace('M', 'min'), plain.replace('M', 'month'));
     if (name === '' && previous >= 0) return lastUnitMissing(text, previous);
     const place = UNITS.findIndex(({ names }) => names.includes(name === '' ? 's' : name.toLowerCase()));
-    const [unit, amount] = [UNITS[place], readNumber(digits, text)];
+    const unit = UNITS[place];
+const amount = readNumber(digits, text);
     if (unit === undefined || amount === undefined || place <= previous) return undefined;
     totalMs += amount * unit.ms;
     previous = place;

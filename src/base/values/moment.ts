@@ -14,8 +14,12 @@ const DATE_AND_TIME = new RegExp(`^${DATE}${TIME}${ZONE}$`, 'i');
 function parseDate(plain: string): number | undefined {
   const parts = DATE_AND_TIME.exec(plain)?.groups;
   if (parts === undefined) return undefined;
-  const [year, month, day] = [Number(parts.year ?? parts.y), Number(parts.month ?? parts.m) - 1, Number(parts.day ?? parts.d)];
-  const [hour, minute, second] = [Number(parts.hour ?? 0), Number(parts.minute ?? 0), Number(parts.second ?? 0)];
+  const year = Number(parts.year ?? parts.y);
+const month = Number(parts.month ?? parts.m) - 1;
+const day = Number(parts.day ?? parts.d);
+  const hour = Number(parts.hour ?? 0);
+const minute = Number(parts.minute ?? 0);
+const second = Number(parts.second ?? 0);
   const ms = Number((parts.fraction ?? '').padEnd(3, '0').slice(0, 3));
   const date = new Date(Date.UTC(year, month, day));
   if (date.getUTCFullYear() !== year || date.getUTCMonth() !== month || hour > 23 || minute > 59 || second > 59) return undefined;
@@ -34,8 +38,10 @@ function parseMoment(text: string, nowMs: number, direction: 1 | -1): number | u
   if (/^@\d{1,15}$/.test(plain)) return Number(plain.slice(1)) * 1000;
   const [, first, second, year] = /^(\d\d?)[-/](\d\d?)[-/](\d{4})$/.exec(plain) ?? [];
   if (first !== undefined && second !== undefined) {
-    const [one, other] = [`${year}-${first}-${second}`, `${year}-${second}-${first}`];
-    const [oneMs, otherMs] = [parseDate(one), parseDate(other)];
+    const one = `${year}-${first}-${second}`;
+const other = `${year}-${second}-${first}`;
+    const oneMs = parseDate(one);
+const otherMs = parseDate(other);
     if (oneMs !== undefined && otherMs !== undefined && oneMs !== otherMs)
       throw ambiguous(text, 'the day or the month may be first', one, other);
     return oneMs ?? otherMs;

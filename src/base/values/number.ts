@@ -29,7 +29,8 @@ export function ambiguous(text: string, reason: string, one: string, other: stri
  */
 export function readNumber(digits: string, text: string, indivisible = false): number | undefined {
   if (/^[1-9]\d{0,2},\d{3}$/.test(digits)) {
-    const [decimal, grouped] = [Number(digits.replace(',', '.')), Number(digits.replace(',', ''))];
+    const decimal = Number(digits.replace(',', '.'));
+const grouped = Number(digits.replace(',', ''));
     if (indivisible) return grouped;
     const spell = (value: number): string => plainText(text).replace(digits, String(value));
     throw ambiguous(text, 'the comma may mark decimals or thousands', spell(decimal), spell(grouped));

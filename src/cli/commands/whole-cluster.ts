@@ -62,7 +62,8 @@ export async function inPartitions<T extends object>(
   work: (client: Client) => Promise<T>,
 ): Promise<(T & { pool: string })[]> {
   const { output, title } = session;
-  const [slots, failed] = [new Semaphore(PARTITIONS_AT_ONCE), new Array<{ pool: string; error: string }>()];
+  const slots = new Semaphore(PARTITIONS_AT_ONCE);
+const failed = new Array<{ pool: string; error: string }>();
   const results = (await partitionPools(session)).map(async (pool) => {
     try {
       return [{ pool, ...(await slots.run(() => withPool(session, pool, title, work))) }];

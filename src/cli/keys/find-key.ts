@@ -28,7 +28,10 @@ export async function findKey(context: KeyContext, definition: PoolDefinition): 
   const stored = storedDescriptor(process.env, process.pid, KEY_NAME);
   if (stored !== undefined) {
     const keys = takeKeyDescriptor(stored);
-    if (newestAuthentic(keys, poolId, lists) !== undefined) return (context.unlocked = { poolId, keys }).keys;
+    if (newestAuthentic(keys, poolId, lists) !== undefined) {
+context.unlocked = { poolId, keys };
+return context.unlocked.keys;
+}
     serviceManagerOf(process.env, process.pid)?.discard(KEY_NAME);
   }
   return (await unlockSlots(context, definition, lists)).keys;

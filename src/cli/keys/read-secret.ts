@@ -31,7 +31,8 @@ export async function readSecretFile(file: string): Promise<Secret> {
   try {
     for await (const piece of (path === undefined ? process.stdin : createReadStream(path)) as AsyncIterable<Buffer>) {
       pieces.push(piece);
-      if ((bytes += piece.length) > KEY_FILE_BYTES_MAX) break;
+      bytes += piece.length;
+if (bytes > KEY_FILE_BYTES_MAX) break;
     }
   } catch (thrown) {
     const { code, message } = asOperatingError(thrown);

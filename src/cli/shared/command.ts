@@ -159,7 +159,8 @@ async function begin(
   worksRemotely: boolean,
 ): Promise<[Session, Record<string, unknown>, Asked]> {
   const usage = (message: string): never => chosen.error(`error: ${message}`);
-  const [title, values] = [titleOf(chosen), chosen.processedArgs as unknown[]];
+  const title = titleOf(chosen);
+const values = chosen.processedArgs as unknown[];
   const options = chosen.optsWithGlobals<{ json?: true; keyFile?: string; endpoint?: string; [key: string]: unknown }>();
   const positional = parameters.filter(({ name }) => !name.startsWith('-'));
   context.output.wantsJson = options.json === true;

@@ -122,7 +122,8 @@ export class Output {
 
   /** Shows the progress of long work, until the next output or the end of the command. */
   progress(label: string, progress: Omit<Progress, 'label'>): void {
-    (this.#progress ??= progressView(this.errors)).show({ label, ...progress });
+    this.#progress ??= progressView(this.errors);
+this.#progress.show({ label, ...progress });
   }
 
   endProgress(): void {
@@ -204,7 +205,8 @@ export class Output {
   error(thrown: unknown): void {
     const red = this.#errorColours.red('ostraka:');
     if (!(thrown instanceof OperatingError)) {
-      const [summary, stack] = [String(thrown), thrown instanceof Error ? (thrown.stack ?? '') : ''];
+      const summary = String(thrown);
+const stack = thrown instanceof Error ? (thrown.stack ?? '') : '';
       const frames = stack.slice(thrown instanceof Error ? stack.indexOf(thrown.message) + thrown.message.length : 0).split('\n');
       this.#printErrors([`${red} internal error: ${summary}`, ...frames.slice(1)]);
       return;

@@ -114,7 +114,8 @@ async function runPass(
   const pass: Pass = { documents: [], failed: new Map(), absent: [], codes: [], marks: new Set() };
   let hasPrinted = false;
   for (const [partition, pool] of pools.entries()) {
-    let [json, hasHeading] = ['', pools.length === 1 || span === 'first'];
+    let json = '';
+let hasHeading = pools.length === 1 || span === 'first';
     const own = output.filtered((text, isResult) => {
       if (isResult && output.wantsJson) return void (json += text);
       if (!hasHeading && hasPrinted) output.line();

@@ -50,7 +50,8 @@ export async function withPath<T>(
   if (namesOf(text).includes('..')) refuse('EINVAL', `${text} contains ".."`, 'Give the path from the root of the pool.');
   const mountpoint = await lastMountpoint(session);
   const { names, mounted } = await inPool(text, mountpoint);
-  const [path, literal] = [`/${names.join('/')}`, `/${namesOf(text).join('/')}`];
+  const path = `/${names.join('/')}`;
+const literal = `/${namesOf(text).join('/')}`;
   // Outside the mount, "." is not the root of the pool. The user who lists two directories of this machine means no pool at all.
   if (!mounted && !isAbsolute(text) && (names.length === 0 || (!session.remote && (await exists(text)))))
     refuse(
@@ -121,7 +122,8 @@ const namesOf = (path: string): string[] => path.split('/').filter((name) => nam
  * those in it may differ from the snapshot's.
  */
 async function belowMount(text: string, mountpoint: string): Promise<string[] | undefined> {
-  const [physical, names] = [await pathResolver(), namesOf(resolve(text))];
+  const physical = await pathResolver();
+const names = namesOf(resolve(text));
   for (let count = 1; count <= names.length; count++) {
     const { path } = await physical(join('/', ...names.slice(0, count)));
     if (`${path}/`.startsWith(`${mountpoint}/`)) return [...namesOf(path.slice(mountpoint.length)), ...names.slice(count)];

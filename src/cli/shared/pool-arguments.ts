@@ -34,7 +34,8 @@ export async function resolveArguments(context: Context, verb: Command): Promise
   const values: unknown[] = verb.processedArgs;
   let pool: string | undefined;
   for (const [place, argument] of verb.registeredArguments.entries()) {
-    const [kind, text] = [argument.name().split('|')[0], values[place]];
+    const kind = argument.name().split('|')[0];
+const text = values[place];
     if (Array.isArray(text) && kind === 'DISK' && pool !== undefined) {
       const definition = await readDefinition(context.folders, pool);
       values[place] = await Promise.all(text.map((each) => diskName(context, definition, String(each))));

@@ -13,7 +13,8 @@ export function remotePools(output: Output, endpoint: string): (pool: string | u
     process.env.OSTRAKA_TOKEN || refuse('EINVAL', '--endpoint needs a token in OSTRAKA_TOKEN', 'Create one with "ostraka token create".');
   const connect = (pool: string | undefined): Client => {
     // With a task, the server answers long work step by step, as the control socket does.
-    const [api, task] = [new AdminClient({ endpoint, token, pool }), newUuid(systemRandom)];
+    const api = new AdminClient({ endpoint, token, pool });
+const task = newUuid(systemRandom);
     const request = <R extends ControlRequest>({ verb, ...fields }: R) => api.call<R['verb']>(verb, fields as never, { task });
     return { request, close: () => undefined };
   };

@@ -48,12 +48,14 @@ export function render(text: string): string {
 /** Splits rendered text without colours into pieces of at most `columns` columns. */
 export function splitToWidth(text: string, columns: number): string[] {
   const pieces: string[] = [];
-  let [piece, used] = ['', 0];
+  let piece = '';
+let used = 0;
   for (const character of text) {
     const width = stringWidth(character);
     if (used + width > columns && piece !== '') {
       pieces.push(piece);
-      [piece, used] = ['', 0];
+      piece = '';
+used = 0;
     }
     piece += character;
     used += width;

@@ -65,7 +65,8 @@ export async function openEndpoints(settings: EtcdSettings, clusterName: string,
   expectStraySockets();
   const { log } = options;
   const clock = slowed(options.clock ?? systemClock, timeoutFactor(settings));
-  const [urls, prefix] = [await currentUrls(settings), clusterPrefix(clusterName)];
+  const urls = await currentUrls(settings);
+const prefix = clusterPrefix(clusterName);
   const credentials = await Credentials.read(settings, clock, log);
   const endpointAt = (url: string): Endpoint => new Endpoint(url, credentials, Buffer.from(prefix + CONFIG_KEY), clock);
   const first = new Endpoints(urls.map(endpointAt), clock, log);

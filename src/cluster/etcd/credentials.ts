@@ -27,7 +27,9 @@ async function read(what: string, path: string | undefined): Promise<Buffer | un
 async function readTls({ caFile, certFile, keyFile }: EtcdSettings): Promise<Access['tls']> {
   if ((caFile ?? certFile ?? keyFile) === undefined) return undefined;
   if ((certFile === undefined) !== (keyFile === undefined)) refuse('EINVAL', 'give --etcd-cert and --etcd-key together');
-  const [ca, cert, key] = [await read('CA file', caFile), await read('client certificate', certFile), await read('client key', keyFile)];
+  const ca = await read('CA file', caFile);
+const cert = await read('client certificate', certFile);
+const key = await read('client key', keyFile);
   if (ca?.includes('-----BEGIN ') === false) refuse('EINVAL', `${caFile ?? ''} holds no certificate in PEM format`);
   try {
     createSecureContext({ ca, cert, key });

@@ -166,7 +166,8 @@ export class Endpoint {
     await this.#credentials.refresh();
     if (this.#credentials.access === this.#access || this.#closed) return;
     this.reset('the credentials were renewed');
-    [this.#access, this.#token] = [this.#credentials.access, undefined];
+    this.#access = this.#credentials.access;
+this.#token = undefined;
   }
 
   /** Names the client certificate if it is out of date, and a member was there to refuse it. */
@@ -197,7 +198,10 @@ export class Endpoint {
     if (this.#closed) throw etcdFailure(this.url, 'the connection was closed');
     const service = method.slice(0, method.indexOf('/'));
     let client = this.#clients.get(service);
-    if (client === undefined) this.#clients.set(service, (client = createClient(this.url, this.#access)));
+    if (client === undefined) {
+client = createClient(this.url, this.#access);
+this.#clients.set(service, client);
+}
     return client;
   }
 

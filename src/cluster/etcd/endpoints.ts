@@ -86,14 +86,16 @@ export class Endpoints {
   monitorWatch(): Cancel {
     if (this.#watches++ === 0) this.#stopMonitoring = this.#monitor(ETCD_WATCH_PROBE_MS);
     return () => {
-      if (--this.#watches === 0) this.#stopMonitoring?.();
+      this.#watches--;
+if (this.#watches === 0) this.#stopMonitoring?.();
     };
   }
 
   #monitor(intervalMs: number): () => void {
     return repeatEvery(this.#clock, intervalMs, () => {
       if (this.#closed) return undefined;
-      return (this.#checking ??= this.#check().finally(() => (this.#checking = undefined)));
+      this.#checking ??= this.#check().finally(() => (this.#checking = undefined));
+return this.#checking;
     });
   }
 

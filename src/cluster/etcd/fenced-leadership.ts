@@ -54,7 +54,8 @@ class FencedLeadership implements Leadership {
       this.#queued = undefined;
       return this.#asking ?? this.#ask();
     };
-    return (this.#queued ??= this.#asking.then(askAgain, askAgain));
+    this.#queued ??= this.#asking.then(askAgain, askAgain);
+return this.#queued;
   }
 
   close(): void {
@@ -63,7 +64,8 @@ class FencedLeadership implements Leadership {
 
   #ask(): Promise<void> {
     const asking = this.transact([]).then(() => undefined);
-    return (this.#asking = asking.finally(() => (this.#asking = undefined)));
+    this.#asking = asking.finally(() => (this.#asking = undefined));
+return this.#asking;
   }
 
   #end(): OperatingError {

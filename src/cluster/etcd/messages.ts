@@ -102,7 +102,8 @@ const { root } = protobuf.parse(MESSAGES);
 /** Returns what gRPC needs to call a method: its path, the encoder of its requests and the decoder of its responses. */
 export function wireOf<M extends Method>(method: M): [string, (request: object) => Buffer, (bytes: Buffer) => Responses[M]] {
   const name = method.slice(method.indexOf('/') + 1);
-  const [request, response] = [root.lookupType(`${name}Request`), root.lookupType(`${name}Response`)];
+  const request = root.lookupType(`${name}Request`);
+const response = root.lookupType(`${name}Response`);
   return [
     `/etcdserverpb.${method}`,
     (fields) => request.encode(request.fromObject(fields)).finish() as Buffer,

@@ -116,7 +116,8 @@ export class LeaderLink {
   #connected(): Promise<Session> {
     if (this.#closed) return Promise.reject(new OperatingError('ENOTCONN', 'the mount has ended'));
     if (this.#session?.ended === false) return Promise.resolve(this.#session);
-    return (this.#connecting ??= this.#connect().finally(() => (this.#connecting = undefined)));
+    this.#connecting ??= this.#connect().finally(() => (this.#connecting = undefined));
+return this.#connecting;
   }
 
   async #connect(): Promise<Session> {
@@ -128,7 +129,8 @@ export class LeaderLink {
       throw 'code' in answer ? new OperatingError(answer.code, answer.message) : new OperatingError('ENOTCONN', answer.again);
     }
     session.writable = (answer.ok as ReturnType<FileCalls['hello']>).writable;
-    return (this.#session = session);
+    this.#session = session;
+return this.#session;
   }
 }
 

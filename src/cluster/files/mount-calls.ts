@@ -102,7 +102,8 @@ export class MountCalls {
     write: (chosen, offset, data, caller) => this.namespace.write(...this.#file(chosen), offset, data, local(caller)),
     allocate: (chosen, offset, bytes, mode, caller) => this.namespace.allocate(...this.#file(chosen), offset, bytes, mode, local(caller)),
     copyRange: (source, target, bytes, caller) => {
-      const [from, to] = [this.#file(source.handle), this.#file(target.handle)];
+      const from = this.#file(source.handle);
+const to = this.#file(target.handle);
       const place = ([ino, handle]: [Ino, Handle], offset: number): typeof source => ({ ino, handle, offset });
       return this.namespace.copyRange(place(from, source.offset), place(to, target.offset), bytes, local(caller));
     },

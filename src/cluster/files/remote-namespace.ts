@@ -234,7 +234,8 @@ export class RemoteNamespace implements Namespace {
   }
 
   #newFile(ino: Ino, flags: number, { uid, gid, pid }: Caller): OpenFile {
-    const handle = ++this.#lastHandle;
+    this.#lastHandle++;
+const handle = this.#lastHandle;
     const file = { handle, ino, flags, caller: { uid, gid, pid }, session: undefined, sent: 0, answered: 0, saved: 0, lost: false };
     this.#files.set(handle, file);
     return file;

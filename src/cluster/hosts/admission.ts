@@ -80,7 +80,8 @@ async function admit({ cluster, name, files }: Host, request: IncomingMessage): 
   const authorityKey = await readFile(files.authorityKey, 'utf8');
   if (!parsed.success || !timingSafeEqual(tokenOf(authorityKey, parsed.output.expires), Buffer.from(parsed.output.token, 'hex')))
     refuse('EACCES', `the invitation is wrong: cluster "${cluster}" has not issued it`, inviteHint(cluster));
-  const [{ expires, now }, { seconds }] = [parsed.output, systemClock.now()];
+  const { expires, now } = parsed.output;
+const { seconds } = systemClock.now();
   if (seconds > expires) refuse('EACCES', `the invitation expired at ${formatMoment(expires * 1000)}`, inviteHint(cluster));
   const skew = Math.abs(now - seconds);
   if (skew > SKEW_SECONDS_MAX)

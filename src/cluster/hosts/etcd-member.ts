@@ -48,19 +48,18 @@ export async function ensureEtcd(host: Host, log: Log, members?: readonly Member
     await copyFile(path, `${path}.1`).then(() => truncate(path));
   if ((await findProcess(host, 'etcd')) !== undefined) return;
   const { files, name } = host;
-  const [local, own] = [{ host: host.bind, port: host.port }, urlOf(host, 'etcdPeers')];
+  const local = { host: host.bind, port: host.port };
+const own = urlOf(host, 'etcdPeers');
   const others = members?.flatMap(({ id, name, peerUrls }) => peerUrls.filter((url) => url !== own).map((url) => `${name || id}=${url}`));
   const tls = { 'cert-file': files.cert, 'key-file': files.key, 'trusted-ca-file': files.authority, 'client-cert-auth': 'true' };
   const options = {
-    ...{ name, 'data-dir': etcdFolder(host), 'auto-compaction-retention': '5m', 'enable-grpc-gateway': 'false', 'pre-vote': 'true' },
-    ...{ 'listen-client-urls': urlOf(local, 'etcd'), 'advertise-client-urls': urlOf(host, 'etcd') },
-    ...{ 'listen-peer-urls': urlOf(local, 'etcdPeers'), 'initial-advertise-peer-urls': own },
-    ...{ 'initial-cluster': [`${name}=${own}`, ...(others ?? [])].join(), 'initial-cluster-token': newUuid(systemRandom) },
-    ...{
-      'initial-cluster-state': members === undefined ? 'new' : 'existing',
+    name, 'data-dir': etcdFolder(host), 'auto-compaction-retention': '5m', 'enable-grpc-gateway': 'false', 'pre-vote': 'true',
+    'listen-client-urls': urlOf(local, 'etcd'), 'advertise-client-urls': urlOf(host, 'etcd'),
+    'listen-peer-urls': urlOf(local, 'etcdPeers'), 'initial-advertise-peer-urls': own,
+    'initial-cluster': [`${name}=${own}`, ...(others ?? [])].join(), 'initial-cluster-token': newUuid(systemRandom),
+    'initial-cluster-state': members === undefined ? 'new' : 'existing',
       'client-crl-file': files.revoked,
       'peer-crl-file': files.revoked,
-    },
     ...tls,
     ...Object.fromEntries(Object.entries(tls).map(([option, value]) => [`peer-${option}`, value])),
   };
@@ -85,7 +84,8 @@ export function writeMembers(host: Host, list: HostList, members: readonly Membe
 export async function followMembers({ host, etcd }: Connection, { list, states }: Hosts, log: Log): Promise<void> {
   const members = await etcd.members();
   await writeMembers(host, list, members);
-  const [own, active] = [memberOf(members, host), activeHosts(list)];
+  const own = memberOf(members, host);
+const active = activeHosts(list);
   if (own === undefined) {
     await stopEtcd(host);
     await rm(etcdFolder(host), { recursive: true, force: true });

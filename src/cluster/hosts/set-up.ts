@@ -129,7 +129,8 @@ async function withPorts<T>(host: Host, work: () => Promise<T>): Promise<T> {
 }
 
 async function ensureStore(host: Host, { disks, diskCode: code }: WantedHost): Promise<Store> {
-  const [{ folders, files }, name] = [host, storePool(host.cluster)];
+  const { folders, files } = host;
+const name = storePool(host.cluster);
   const present = await findDefinition(folders, name);
   const { definition, warnings } =
     present === undefined
@@ -296,7 +297,8 @@ async function addStore(connection: Connection, old: HostRecord | undefined, { w
   const own = storeIn(status, host);
   if (own !== undefined && own.reason?.includes(NO_SUPERBLOCK) !== true) return waitingFor("this host's store is not online", status);
   // The partition that is asked changes last, so the first that needs the change tells what all need.
-  const [directory, disk] = [storeAddress(cluster, host), own ?? (old && storeIn(status, old))];
+  const directory = storeAddress(cluster, host);
+const disk = own ?? (old && storeIn(status, old));
   const answer = await askPool(host, status.pool, (client) =>
     disk
       ? client.request({ verb: 'disk-replace', disk: String(disk.number), directory, force })
@@ -320,7 +322,8 @@ interface Joining {
 export async function completeJoin(connection: Connection, joining: Joining): Promise<boolean> {
   const { host } = connection;
   await awaitServices(connection, { ignoresEtcd: (await findRegistry(connection.kv).catch(ignoreFailure)) !== undefined });
-  let [isFormed, old]: [boolean, HostRecord | undefined] = [false, undefined];
+  let isFormed: boolean = false;
+let old: HostRecord | undefined = undefined;
   let rebuilds = false;
   await connection.until(async () => {
     const { hosts } = (await connection.hosts()).list;
@@ -343,7 +346,8 @@ export async function completeJoin(connection: Connection, joining: Joining): Pr
 
 /** Only a host with one of the first stores does this, because a later one would undo what the operator has set. */
 async function scheduleScrubs(connection: Connection): Promise<void> {
-  const [{ host }, { plan }] = [connection, (await connection.hosts()).list];
+  const { host } = connection;
+const { plan } = (await connection.hosts()).list;
   for (const status of await partitionStates(connection))
     if ((storeIn(status, host)?.number ?? Infinity) <= plan.hosts)
       await askPool(host, status.pool, async (client) => {

@@ -93,7 +93,8 @@ class Supervisor {
   }
 
   async #certificates(): Promise<void> {
-    const [{ host, list }, nowMs] = [this, systemClock.now().seconds * 1000];
+    const { host, list } = this;
+const nowMs = systemClock.now().seconds * 1000;
     if (this.#revoked !== (list?.version ?? 0)) {
       await revokeHosts(host, list?.hosts.flatMap(({ id, state }) => (state === 'removed' ? id : [])) ?? [], nowMs);
       this.#revoked = list?.version ?? 0;
@@ -119,7 +120,8 @@ class Supervisor {
   }
 
   async #store(): Promise<void> {
-    const [{ host, list }, pool] = [this, storePool(this.host.cluster)];
+    const { host, list } = this;
+const pool = storePool(this.host.cluster);
     if (!this.started.has(pool)) await startPool(host, pool);
     this.started.add(pool);
     if (list === undefined || list.version === this.#admitted) return;
@@ -135,7 +137,8 @@ class Supervisor {
     const definition = await findDefinition(folders, cluster);
     if (definition?.s3 === undefined || registry.nodes.get(name)?.id !== definition.cluster?.node.id) {
       if (this.state !== 'active') return;
-      const [port, etcd] = [portOf(host, 'node'), etcdSettings(host)];
+      const port = portOf(host, 'node');
+const etcd = etcdSettings(host);
       await joinCluster(folders, connection.kv, { cluster, etcd, name, listen: { host: host.bind, port }, host: host.host, port });
       const { s3 } = await readHost(folders, cluster);
       await storeS3Settings(folders, cluster, definition?.s3 ?? { ...s3, region: DEFAULT_REGION, signatureV2: false });
@@ -146,7 +149,8 @@ class Supervisor {
 
   /** Only the partitions can rebuild what the store has lost, and they learn of it by reading. */
   async #scrubAfterLoss(): Promise<void> {
-    const [{ host, connection }, loss] = [this, this.#loss];
+    const { host, connection } = this;
+const loss = this.#loss;
     if (loss === undefined) return this.#scrubbed.clear();
     for (const pool of partitionNames((await readRegistry(connection.kv)).config))
       if (this.#scrubbed.get(pool) !== loss)
@@ -195,7 +199,8 @@ class Supervisor {
         })),
       problems: [...(status?.problems.map(({ message }) => message) ?? ['its store does not answer']), ...failures],
     };
-    const [text, atMs] = [JSON.stringify({ ...state, disks: state.disks.map((each) => each.state) }), systemClock.monotonicMs()];
+    const text = JSON.stringify({ ...state, disks: state.disks.map((each) => each.state) });
+const atMs = systemClock.monotonicMs();
     if (text === this.#reported.text && atMs - this.#reported.atMs < USAGE_REPORT_MS) return;
     const put = { put: HOST_STATES_PREFIX + host.id, value: encodeRecord(state), ...(this.lease && { lease: this.lease }) };
     await connection.kv.transact([], [put]);
@@ -205,7 +210,8 @@ class Supervisor {
 
 /** Runs until SIGTERM, or until the host is removed, and then stops its services. SIGUSR2 starts the pools that do not run. */
 export async function superviseHost(host: Host, log: Log, ready: () => Promise<void> | undefined): Promise<void> {
-  let [stopping, wakes] = [false, false];
+  let stopping = false;
+let wakes = false;
   for (const signal of ['SIGTERM', 'SIGINT', 'SIGHUP']) process.on(signal, () => (stopping = true));
   process.on('SIGUSR2', () => (wakes = true));
   const lock = await takeLocalLock(host.folders, `${host.cluster}.host`, 'node');

@@ -21,7 +21,8 @@ export interface LoanServiceOptions {
 
 /** @throws OperatingError if the socket cannot be created */
 export async function serveLoans({ pool, leadership, stores, peers, socketOf }: LoanServiceOptions): Promise<CallServer> {
-  const [{ loans }, { partition }] = [pool.namespace, leadership];
+  const { loans } = pool.namespace;
+const { partition } = leadership;
   const confirm = (): Promise<unknown> => Promise.all([pool.index.durable(), leadership.confirm()]);
   const { service } = loans;
   const caller = new Caller<LoanService>(peers, LOAN_SERVICE);

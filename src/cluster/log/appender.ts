@@ -223,7 +223,9 @@ export class Appender {
     const operations = [batch, ...this.#takeover];
     const revision = await this.#persist(() => replaceOnce(leadership, change, operations));
     if (revision === undefined) return false;
-    [this.#head, this.#headRevision, this.#takeover] = [head, revision, []];
+    this.#head = head;
+this.#headRevision = revision;
+this.#takeover = [];
     seen.raise(point);
     this.#options.working.holdAfter?.(logPoint(point));
     this.#backlog.splice(0, records.length);

@@ -54,7 +54,8 @@ export async function* partsOf(pieces: AsyncIterable<Buffer>): AsyncGenerator<Bu
     bytes += piece.length;
     if (bytes < CHECKPOINT_PART_BYTES) continue;
     yield Buffer.concat(waiting);
-    [waiting, bytes] = [[], 0];
+    waiting = [];
+bytes = 0;
   }
   if (bytes > 0) yield Buffer.concat(waiting);
 }

@@ -74,7 +74,8 @@ export function seedOperations(partition: number, runs: readonly Run[]): Operati
 
 /** Returns the runs after one was added. It replaces all that end within its range of the log. */
 export function withRun(runs: readonly Run[], added: Run): Run[] {
-  const [start, end] = [added.from?.position ?? -1, added.point.position];
+  const start = added.from?.position ?? -1;
+const end = added.point.position;
   return [...runs.filter(({ point }) => point.position <= start), added, ...runs.filter(({ point }) => point.position > end)];
 }
 
@@ -91,7 +92,8 @@ export async function recordRun(
   const { partition } = leadership;
   const next = { runs: withRun(before.runs, added), trimmed, incremental: before.incremental || added.from !== undefined };
   const operations: Operation[] = [{ delete: batchKey(partition, 0), end: batchKey(partition, (trimmed?.point.position ?? 0) + 1) }];
-  const [first, last] = [(added.from?.position ?? -1) + 1, added.point.position];
+  const first = (added.from?.position ?? -1) + 1;
+const last = added.point.position;
   if (before.incremental && first < last) operations.push({ delete: runKey(partition, first), end: runKey(partition, last) });
   if (next.incremental) operations.push(putRun(partition, added));
   if (next.incremental && !before.incremental) operations.push(putRun(partition, must(before.runs[0], 'an increment continues a run')));

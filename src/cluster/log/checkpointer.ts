@@ -369,7 +369,9 @@ export class Checkpointer {
 
   /** A compaction covers the keys of all partitions, so one for each increment would keep etcd busy. */
   async #compactIfDue(atOnce: boolean): Promise<void> {
-    const [atMs, { logBytes }, last] = [this.#options.clock.monotonicMs(), this.#appender, this.#compacted];
+    const atMs = this.#options.clock.monotonicMs();
+const { logBytes } = this.#appender;
+const last = this.#compacted;
     if (!atOnce && atMs - last.atMs < CHECKPOINT_INTERVAL_MS && logBytes - last.logBytes < this.#dueBytes) return;
     this.#compacted = { atMs, logBytes };
     await this.#compactor.compact(this.#checkpoint.revision, logBytes);

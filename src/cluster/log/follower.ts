@@ -74,8 +74,9 @@ export class Follower {
         if (this.#stopping.signal.aborted) break;
         if (this.#failure === undefined) log('warn', `partition ${partition} cannot be followed: ${message}`);
         this.#failure = hint === undefined ? message : `${message}. ${hint}`;
-        await this.#atMost(
-          backoffMs(FOLLOW_BACKOFF, ++failures),
+        failures++;
+await this.#atMost(
+          backoffMs(FOLLOW_BACKOFF, failures),
           (ended) => new Promise((resolve) => ended.addEventListener('abort', resolve)),
         );
       }

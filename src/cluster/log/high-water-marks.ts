@@ -161,9 +161,11 @@ export class HighWaterMarks {
       const attempt = (): Promise<never> =>
         halt(this.#options.kv, leadership.transact.bind(leadership), conditions, { partition, source: 'a store', point, forked });
       // The first store ends the leadership, under which another could not halt the cluster. A late store tries again after a failure.
-      await (this.#halting = this.#log === undefined ? (this.#halting ?? attempt()) : attempt());
+      this.#halting = this.#log === undefined ? (this.#halting ?? attempt()) : attempt();
+await this.#halting;
     }
-    [store.keys, store.position] = [[...keys], 0];
+    store.keys = [...keys];
+store.position = 0;
   }
 
   async #write(address: string, store: StoreState, keys: string[]): Promise<void> {

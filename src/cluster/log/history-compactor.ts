@@ -55,7 +55,8 @@ export class HistoryCompactor {
     this.#retryMs = Infinity;
     try {
       await kv.compact(pending.last.revision);
-      [this.#pending, this.trouble] = [undefined, undefined];
+      this.#pending = undefined;
+this.trouble = undefined;
     } catch (thrown) {
       const error = asOperatingError(thrown);
       if (error.code === 'EACCES') await this.#refused(pending.first, pending.last).catch(ignoreFailure);
@@ -70,7 +71,8 @@ export class HistoryCompactor {
     this.#warned = true;
     // A compaction keeps its own revision, and an idle cluster makes no later one.
     if (await kv.isCompacted(first.revision - 1)) {
-      [this.#pending, this.trouble] = [first === last ? undefined : { first: last, last }, undefined];
+      this.#pending = first === last ? undefined : { first: last, last };
+this.trouble = undefined;
       return;
     }
     const overdue = clock.monotonicMs() - first.atMs > UNCOMPACTED_MS_MAX || last.logBytes - first.logBytes > logBytesMax();

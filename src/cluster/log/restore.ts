@@ -35,7 +35,8 @@ function chainBehind({ epoch, position }: Reached): Buffer {
 }
 
 function reachedBy(point: LogPoint): Reached {
-  const [chain, at] = [Buffer.from(point.chain), INCREMENT_TAG.length];
+  const chain = Buffer.from(point.chain);
+const at = INCREMENT_TAG.length;
   if (point.epoch > 0 || !chain.subarray(0, at).equals(INCREMENT_TAG)) return point;
   return { epoch: chain.readUInt32BE(at), position: chain.readUIntBE(at + 4, 6) };
 }

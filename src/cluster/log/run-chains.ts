@@ -15,7 +15,7 @@ export interface Merge {
  */
 export function dueMerges(runs: readonly Run[], nowSeconds: number, fanIn = MERGE_RUNS): Merge[] {
   const merges: Merge[] = [];
-  for (let [start, end] = [1, 1]; start < runs.length; start = end) {
+  for (let start = 1, end = 1; start < runs.length; start = end) {
     const level = runs[start]?.level ?? 0;
     while (runs[end]?.level === level) end++;
     if (end - start >= fanIn + UNMERGED_RUNS) merges.unshift({ runs: runs.slice(start, start + fanIn), level: level + 1 });

@@ -154,14 +154,18 @@ export function fullContent(view: ReplicaView, clock: Clock, logBytes = 0): RunC
 export async function incrementAfter(source: LogSource & RunAccess, last: Run): Promise<RunContent> {
   const changes = new Map<string, DecodedWrite>();
   const { seconds } = source.clock.now();
-  let [point, bytes, end, limit] = [logPoint(last.point), 0, Infinity, 1];
+  let point = logPoint(last.point);
+let bytes = 0;
+let end = Infinity;
+let limit = 1;
   let { logBytes } = last;
   const isFull = (): boolean => bytes >= INCREMENT_LOG_BYTES_MAX || changes.size >= INCREMENT_ROWS_MAX;
   const gap = (): OperatingError => new OperatingError('EBADMSG', `the log in etcd does not continue after entry ${point.position}`);
   while (point.position < end && !isFull()) {
     const before = point.position;
     const { head, batches } = await readLog(source, before, limit);
-    [end, limit] = [Math.min(end, head.point.position), nextLimit(batches, limit)];
+    end = Math.min(end, head.point.position);
+limit = nextLimit(batches, limit);
     for (const batch of batches) {
       if (isFull()) break;
       for (const record of decodeBatch(batch, source.ciphers.log)) {

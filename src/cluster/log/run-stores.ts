@@ -81,7 +81,8 @@ export class RunStores {
       this.#candidates(members.filter(({ directory }) => !refused.has(directory))).map(({ directory }) => directory);
     for (let stores = usable(); stores.length >= needed; stores = usable()) {
       checkSignal(this.options);
-      const name = runName(this.appender.epoch, ++this.#serial);
+      this.#serial++;
+const name = runName(this.appender.epoch, this.#serial);
       this.#inProgress.add(name);
       try {
         const run = await writeRun({ ...writing, name, stores: stores.slice(0, m + 1) });

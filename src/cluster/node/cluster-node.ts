@@ -285,11 +285,11 @@ export class ClusterNode {
         if (!view.halted || (await findDefinition(folders, pool))?.cluster?.name !== cluster.name) return;
       } else if (partition === this.#controls.length) await this.#openControl(kv, partition);
       const own = async (): Promise<PartitionOnNode> => ({
-        ...{ folders, kv, log, keys: partitionKeys(keys, partition) },
+        folders, kv, log, keys: partitionKeys(keys, partition),
         definition: await readDefinition(folders, pool),
       });
       const replica = new Replica({
-        ...{ folders, pool, log },
+        folders, pool, log,
         // If the folder cannot be read, the attempt to follow reports that.
         exists: (await hasPartitionReplica(folders, await readDefinition(folders, pool)).catch(ignoreFailure)) ?? true,
         delete: async (isUnneeded) => deletePartitionReplica(await own(), isUnneeded),

@@ -33,7 +33,8 @@ export class NodeMetrics {
 
   /** Scrapes at the same time share one result. */
   render(): Promise<Rendered> {
-    return (this.#rendering ??= this.#render().finally(() => (this.#rendering = undefined)));
+    this.#rendering ??= this.#render().finally(() => (this.#rendering = undefined));
+return this.#rendering;
   }
 
   async #render(): Promise<Rendered> {

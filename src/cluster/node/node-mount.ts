@@ -92,7 +92,8 @@ export class NodeMount {
   /** @throws OperatingError EBUSY if the mount is in use and `lazy` is false */
   async stop(lazy: boolean): Promise<void> {
     if (lazy) await this.#stopping?.catch(ignoreFailure);
-    await (this.#stopping ??= this.#unmount(lazy).finally(() => (this.#stopping = undefined)));
+    this.#stopping ??= this.#unmount(lazy).finally(() => (this.#stopping = undefined));
+await this.#stopping;
   }
 
   async #mount(): Promise<FuseMount> {

@@ -253,7 +253,7 @@ export class PartitionRole {
   async #supervise({ session, revision }: Term, daemon: LeaderProcess, over: AbortSignal): Promise<void> {
     const { partition, self, view } = this.#options;
     void daemon.started.then((started) => (this.#serves = started && !over.aborted));
-    for (let [published, unwantedMs] = [false, 0]; !over.aborted; await systemClock.sleep(STEP_MS)) {
+    for (let published = false, unwantedMs = 0; !over.aborted; await systemClock.sleep(STEP_MS)) {
       if (!this.#serves) {
         if (this.#stopping) daemon.kill();
         continue;

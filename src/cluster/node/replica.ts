@@ -69,7 +69,8 @@ export class Replica {
   save(): void {
     this.#start('saved', async (released) => {
       await this.#options.save(released);
-      [this.#saved, this.#failure] = [true, undefined];
+      this.#saved = true;
+this.#failure = undefined;
     });
   }
 
@@ -78,7 +79,8 @@ export class Replica {
     const { pool, log } = this.#options;
     this.#start('deleted', async () => {
       if (!(await this.#options.delete(isUnneeded))) throw new OperatingError('ECANCELED', 'the replica may still be needed');
-      [this.#exists, this.#failure] = [false, undefined];
+      this.#exists = false;
+this.#failure = undefined;
       log('info', `this node has deleted its replica of pool ${pool}, because three other nodes have one`);
     });
   }
@@ -110,7 +112,8 @@ export class Replica {
 
   async #followUntil(released: AbortSignal): Promise<void> {
     const following = await this.#options.follow();
-    [this.#following, this.#failure] = [following, undefined];
+    this.#following = following;
+this.#failure = undefined;
     if (!released.aborted) await once(released, 'abort');
     this.#following = undefined;
     await following.stop();

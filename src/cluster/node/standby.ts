@@ -32,7 +32,8 @@ export class Standby {
   /** Returns the waiting process, or else a new one. */
   take(): LeaderProcess {
     const taken = this.#waiting ?? new LeaderProcess(this.#options);
-    [this.#waiting, this.#nextMs] = [undefined, 0];
+    this.#waiting = undefined;
+this.#nextMs = 0;
     return taken;
   }
 

@@ -156,7 +156,8 @@ export class WatchedBuckets extends BucketMap implements BucketLocator {
   }
 
   #set(key: string, entry: StoredValue | undefined): void {
-    const [partition, layout] = [entry && partitionIn(entry), entry && this.layoutIn(entry)];
+    const partition = entry && partitionIn(entry);
+const layout = entry && this.layoutIn(entry);
     if (layout === undefined) this.#layouts.delete(key);
     else this.#layouts.set(key, layout);
     const before = this.#partitions.get(key);

@@ -35,7 +35,9 @@ export interface CallServer {
 
 /** @throws OperatingError if the socket cannot be created */
 export async function serveCalls<M extends Methods<M>>(path: string, methods: M, callsMax = CALLS_MAX): Promise<CallServer> {
-  const [sockets, running, slots] = [new Set<Socket>(), new InFlight(), new Semaphore(callsMax)];
+  const sockets = new Set<Socket>();
+const running = new InFlight();
+const slots = new Semaphore(callsMax);
   const answer = async ({ name, argument }: { name: keyof M; argument: never }): Promise<Answer> => {
     try {
       if (!server.listening) return { again: true };

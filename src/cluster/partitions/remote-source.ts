@@ -98,7 +98,8 @@ async function* readRanges(source: SourceMethods, name: Opened, start: number, e
   };
   for (let at = start, next = read(at); next !== undefined;) {
     const data = await next;
-    next = read((at += COPY_RANGE_BYTES));
+    at += COPY_RANGE_BYTES;
+next = read(at);
     for (let offset = 0; offset < data.length; offset += MiB) yield data.subarray(offset, offset + MiB);
   }
 }

@@ -67,8 +67,12 @@ export class CopiedAccounts {
 
   /** Resolves when the copy has every change that was acknowledged before this call. @throws OperatingError ENOTCONN, ESTALE */
   async refresh(): Promise<void> {
-    const wanted = await (this.#nextRead ??= this.#read());
-    while (this.#revision < wanted) await (this.#fetching ??= this.#fetch().finally(() => (this.#fetching = undefined)));
+    this.#nextRead ??= this.#read();
+const wanted = await this.#nextRead;
+    while (this.#revision < wanted) {
+this.#fetching ??= this.#fetch().finally(() => (this.#fetching = undefined));
+await this.#fetching;
+}
   }
 
   async #read(): Promise<number> {

@@ -5,8 +5,10 @@ import type { RangeContext } from './protocol.js';
 
 /** It names all causes at once, because `--force` overrides them all. @throws OperatingError EPERM */
 export async function checkBackups({ call }: RangeContext, layout: Layout, move: KeySpan & { readonly to: number }): Promise<void> {
-  const [{ name }, { to }] = [layout, move];
-  const [causes, remedies] = [new Set<string>(), new Set<string>()];
+  const { name } = layout;
+const { to } = move;
+  const causes = new Set<string>();
+const remedies = new Set<string>();
   const note = (cause: string, remedy: string): void => {
     causes.add(cause);
     remedies.add(remedy);

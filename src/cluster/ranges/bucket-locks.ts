@@ -12,7 +12,8 @@ export class BucketLocks {
     try {
       return await lock.mutex.enqueue(action);
     } finally {
-      if (--lock.users === 0) this.#locks.delete(name);
+      lock.users--;
+if (lock.users === 0) this.#locks.delete(name);
     }
   }
 }

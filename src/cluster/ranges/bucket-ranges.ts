@@ -108,7 +108,8 @@ export class BucketRanges {
 
   /** Like the answer to a client, it waits until what it shows is durable, and this process is known to be the leader. */
   answer(question: Question): Promise<Answer> {
-    const [{ index, classes }, { leadership }] = [this.options.parts.metadataStore, this.options];
+    const { index, classes } = this.options.parts.metadataStore;
+const { leadership } = this.options;
     return answerOf(
       this.#run(question).finally(() => Promise.all([index.durable(), leadership.confirm()])),
       classes,

@@ -49,7 +49,8 @@ export async function handOver(context: RangeContext, name: string): Promise<voi
   const { splitBuckets, features } = parts.metadataStore;
   context.checkRunning();
   const { layout } = await layouts.read(name);
-  const [{ move, generation }, next] = [layout, nextToMove(layout)];
+  const { move, generation } = layout;
+const next = nextToMove(layout);
   if (move === undefined || next?.partition !== partition) return;
   const { directory } = localBucket(context, name);
   if (layout.ranges.length === 1) await waitFor(context, OUTBOX_WAIT_MS, () => parts.outbox.delayed === 0);

@@ -81,7 +81,9 @@ export class Layouts {
 
   async #adopt(read: Entry): Promise<Entry> {
     const { parts, copies, leadership } = this.options;
-    const [{ splitBuckets, quotas }, { partition }, { name }] = [parts.metadataStore, leadership, read.layout];
+    const { splitBuckets, quotas } = parts.metadataStore;
+const { partition } = leadership;
+const { name } = read.layout;
     const [newest = read, bucket] = [this.#newest.get(name), parts.objects.buckets.get(name)];
     const entry = newest.revision < read.revision ? read : newest;
     const { layout } = entry;

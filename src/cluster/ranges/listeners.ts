@@ -17,7 +17,8 @@ export class RemoteListeners {
 
   async add(bucket: Bucket): Promise<string> {
     const { parts, clock } = this.context;
-    const [id, listener] = [`${parts.epoch}.${this.#count++}`, { events: [] as EventRow[], wasAsked: false }];
+    const id = `${parts.epoch}.${this.#count++}`;
+const listener = { events: [] as EventRow[], wasAsked: false };
     const stop = await parts.outbox.listen(bucket, (event) => {
       if (listener.events.length < LISTEN_EVENTS_MAX) listener.events.push(event);
       else this.#listeners.delete(id);

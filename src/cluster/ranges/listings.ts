@@ -20,13 +20,15 @@ async function join<
   Item extends { key: string },
 >(given: Options, list: ListRange<Options, Page>, itemsOf: (page: Page) => readonly Item[]): Promise<Joined<Item>> {
   const { prefix, after, limit } = inBytes(given);
-  const [items, prefixes] = [[] as Item[], [] as string[]];
+  const items: Item[] = [];
+const prefixes: string[] = [];
   let last: Joined<Item>['last'];
-  for (let [start, end] = [after > prefix ? after : prefix, pastPrefix(prefix)]; start < end && limit > 0;) {
+  for (let start = after > prefix ? after : prefix, end = pastPrefix(prefix); start < end && limit > 0;) {
     const room = limit - items.length - prefixes.length;
     // A common prefix can span ranges, and is skipped in the later ones. A full page only asks whether anything follows.
     const { page, end: reached } = await list({ ...given, after: last?.key ?? given.after, limit: Math.max(1, room) }, { start, end });
-    const [item, common] = [itemsOf(page).at(-1), page.prefixes.at(-1)];
+    const item = itemsOf(page).at(-1);
+const common = page.prefixes.at(-1);
     if (room === 0 && (item ?? common) !== undefined) return { items, prefixes, last };
     items.push(...itemsOf(page));
     prefixes.push(...page.prefixes);

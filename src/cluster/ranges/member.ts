@@ -72,7 +72,8 @@ export class Member {
 
   async #describe({ name, partition: caller, usage }: Argument<'describe'>): ReturnType<MoveCalls['describe']> {
     const { parts, layouts, copies, partition } = this.context;
-    const [bucket, layout] = [parts.objects.buckets.get(name), layouts.known(name)];
+    const bucket = parts.objects.buckets.get(name);
+const layout = layouts.known(name);
     if (bucket === undefined || layout === undefined) return undefined;
     const usages = new Map(
       [...(this.#usages.get(name) ?? []), [caller, usage] as const].filter(([each]) => membersOf(layout).includes(each)),
@@ -131,7 +132,8 @@ export class Member {
     const { parts, layouts, copies, partition } = this.context;
     await checkDecided(this.context);
     const entry = await layouts.fence(name);
-    const [bucket, { move }] = [localBucket(this.context, name), entry.layout];
+    const bucket = localBucket(this.context, name);
+const { move } = entry.layout;
     if (move === undefined || ![move.to, ...move.from].includes(partition)) refuse('EAGAIN', `the move of "${name}" has ended`);
     await this.#transfers.get(name)?.writer.close();
     this.#transfers.delete(name);

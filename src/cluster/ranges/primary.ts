@@ -54,7 +54,8 @@ export class Primary implements BucketSharing {
   }
 
   async gather(bucket: Bucket): Promise<void> {
-    const [{ call, partition }, { name }] = [this.context, bucket];
+    const { call, partition } = this.context;
+const { name } = bucket;
     if (!this.#isSplit(name)) return;
     for (const span of (await this.#entry(name)).layout.ranges) {
       const { versions } = await call(span.partition, 'listVersions', { bucket, span, prefix: '', delimiter: '', after: '', limit: 1 });
@@ -101,7 +102,8 @@ export class Primary implements BucketSharing {
     const { layouts, copies, parts, call } = this.context;
     return this.#locks.run(name, async () => {
       const { layout } = await this.#entry(name);
-      const [{ start, end, to }, old] = [plan(layout), layout.move];
+      const { start, end, to } = plan(layout);
+const old = layout.move;
       const move = { start, end, to, from: holdersOf(layout).filter((each) => each !== to), files: 0 };
       this.failures.delete(name);
       if (old === undefined ? nextToMove({ ...layout, move }) === undefined : old.start === start && old.end === end && old.to === to)
@@ -137,7 +139,8 @@ export class Primary implements BucketSharing {
     const { layouts, call, partition, checkRunning } = this.context;
     checkRunning();
     const { layout } = await layouts.read(name);
-    const [{ move }, next] = [layout, nextToMove(layout)];
+    const { move } = layout;
+const next = nextToMove(layout);
     if (move === undefined || layout.primary !== partition) return false;
     await checkDecided(this.context);
     if (next === undefined) await (rangesOf(layout, partition).length === 0 ? this.#resign(layout) : this.#end(layout));
@@ -170,7 +173,8 @@ export class Primary implements BucketSharing {
 
   /** A primary without keys hands its role to the target, which ends the move. */
   async #resign(layout: Layout): Promise<void> {
-    const [{ layouts, call }, { to }] = [this.context, must(layout.move, 'the bucket is moving')];
+    const { layouts, call } = this.context;
+const { to } = must(layout.move, 'the bucket is moving');
     await this.#unlessChanged(layout, async (entry) => {
       await call(to, 'follow', layout.name);
       await layouts.change(entry, { primary: to });

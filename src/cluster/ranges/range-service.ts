@@ -24,7 +24,8 @@ export class RangeService {
   #server: CallServer | undefined;
 
   constructor(private readonly options: RangeServiceOptions) {
-    const caller = (this.#caller = new Caller<Methods>(options.peers, RANGE_SERVICE));
+    const caller = new Caller<Methods>(options.peers, RANGE_SERVICE);
+this.#caller = caller;
     this.ranges = new BucketRanges({
       ...options,
       ask: (to, question) => caller.call(to, 'ask', question, !UNREPEATABLE.has(question.name)),

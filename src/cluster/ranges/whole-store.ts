@@ -149,11 +149,13 @@ function wholeBuckets({ parts, layouts, call, partition }: RangeContext): api.Bu
 }
 
 export function wholeStore(context: RangeContext): api.ObjectStore {
-  const [own, { call }, router] = [context.parts.objects, context, new KeyRouter(context)];
+  const own = context.parts.objects;
+const { call } = context;
+const router = new KeyRouter(context);
   const source = sourceOf(context, router);
   const { accounts, classes, blobBytesMax, uploadMemoryBytes } = own;
   return {
-    ...{ accounts, classes, blobBytesMax, uploadMemoryBytes },
+    accounts, classes, blobBytesMax, uploadMemoryBytes,
     outbox: wholeOutbox(context),
     buckets: wholeBuckets(context),
     uploads: wholeUploads(context, router),

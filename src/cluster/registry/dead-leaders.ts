@@ -53,7 +53,9 @@ class Probe {
 }
 
 async function endIfDead({ kv, view: { registry }, clock, log }: DeadLeaderOptions, name: string): Promise<void> {
-  const [node, id, { leaseSeconds }] = [registry.nodes.get(name), registry.alive.get(name)?.lease, registry.config];
+  const node = registry.nodes.get(name);
+const id = registry.alive.get(name)?.lease;
+const { leaseSeconds } = registry.config;
   const lease = id === undefined ? undefined : kv.leaseOf?.(id);
   if (node === undefined || lease === undefined) return;
   const checkMs = (1000 * leaseSeconds) / CHECKS_PER_LEASE;
@@ -94,6 +96,7 @@ export async function endDeadLeaders(options: DeadLeaderOptions, checking = new 
 }
 
 export function watchForDeadLeaders(options: DeadLeaderOptions): Cancel {
-  const [checking, checkMs] = [new Set<string>(), (1000 * options.view.registry.config.leaseSeconds) / CHECKS_PER_LEASE];
+  const checking = new Set<string>();
+const checkMs = (1000 * options.view.registry.config.leaseSeconds) / CHECKS_PER_LEASE;
   return repeatEvery(options.clock, checkMs, () => void endDeadLeaders(options, checking));
 }

@@ -83,7 +83,7 @@ export function hostReports({ list, states }: Hosts): HostReport[] {
     const own = states.get(id);
     const unknown = disks.map((path) => ({ path, state: 'unknown', size_bytes: null, used_bytes: null }));
     return {
-      ...{ name, address: host, online: own !== undefined, leaving: state === 'leaving', code },
+      name, address: host, online: own !== undefined, leaving: state === 'leaving', code,
       health: own?.health ?? 'unknown',
       disks: own === undefined || own.disks.length === 0 ? unknown : own.disks,
       problems: [...(own?.problems ?? []), ...(state === 'leaving' ? [LEAVING] : joining === true ? [JOINING] : [])],

@@ -73,7 +73,8 @@ function planSingleMoves(registry: Registry): Plan {
   }
   // Partition 0 holds the accounts, so it moves last.
   for (const partition of partitions.toReversed()) {
-    const [planned, name] = [plan[partition], idlest(partition)];
+    const planned = plan[partition];
+const name = idlest(partition);
     if (planned === undefined || name === undefined || planned === preferred.get(partition)) continue;
     if (loadOf(planned) - loadOf(name) >= 2) assign(partition, name);
   }

@@ -45,7 +45,8 @@ export function checkNodesKnow(registry: Registry, feature: NodeFeature, what = 
 /** Copies what a node announces to its lasting record. It also does so for nodes that have gone back to release 0.2.0, which cannot. */
 export async function rememberFeatures(kv: KeyValueStore, { nodes, alive }: Registry, self: string): Promise<void> {
   for (const [name, { features }] of alive) {
-    const [key, known] = [NODES_PREFIX + name, nodes.get(name)];
+    const key = NODES_PREFIX + name;
+const known = nodes.get(name);
     if (known === undefined || (name !== self && features !== undefined) || isDeepStrictEqual(known.features, features)) continue;
     const stored = (await kv.transact([], [{ get: key }])).values[0]?.[0];
     if (stored === undefined || !isDeepStrictEqual(decodeRecord(nodeSchema, stored), known)) continue;

@@ -38,7 +38,8 @@ export function runningNodes({ nodes, alive }: Registry): string[] {
 
 /** Returns the running nodes in the order in which they should take a partition that has no leader. It differs between partitions. */
 export function lineOfSuccession(registry: Registry, partition: number): string[] {
-  const [running, holders] = [runningNodes(registry), holdersOf(registry, partition)];
+  const running = runningNodes(registry);
+const holders = holdersOf(registry, partition);
   const first = partition % running.length;
   const isReady = (name: string): number => Number(holders.includes(name) || hasReplica(registry, name, partition));
   return [...running.slice(first), ...running.slice(0, first)].sort((a, b) => isReady(b) - isReady(a));

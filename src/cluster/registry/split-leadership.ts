@@ -55,7 +55,8 @@ class SplitLeadership implements Leadership {
     this.partition = options.partition;
     this.lost = Promise.race([inFirst.lost, inLog.lost]).then((reason) => {
       this.close();
-      return (this.#ended = reason);
+      this.#ended = reason;
+return this.#ended;
     });
   }
 

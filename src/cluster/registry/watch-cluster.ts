@@ -87,7 +87,8 @@ export class WatchedCluster implements ClusterView {
   /** Reads the registry again. It never rejects: a failure shows in `failure`. */
   refresh(): Promise<void> {
     this.#outdated = true;
-    return (this.#reading ??= this.#read().finally(() => (this.#reading = undefined)));
+    this.#reading ??= this.#read().finally(() => (this.#reading = undefined));
+return this.#reading;
   }
 
   close(): void {

@@ -102,7 +102,9 @@ export class Forwarding {
   #release(): void {
     if (this.#connection !== undefined && this.#reusable && this.#unreadBytes === 0) this.pool.release(this.#connection);
     else this.#connection?.close();
-    [this.#connection, this.#reusable, this.#unreadBytes] = [undefined, false, 0];
+    this.#connection = undefined;
+this.#reusable = false;
+this.#unreadBytes = 0;
   }
 
   #mayRepeatRead(): boolean {
@@ -164,7 +166,8 @@ export class Forwarding {
 
   async #link(leader: LeaderConnection): Promise<DirectLink> {
     const transfers = this.transfers ?? refuse('EPROTO', 'the leader has begun a direct transfer that was not offered');
-    [this.#isDirect, this.#reusable] = [true, false];
+    this.#isDirect = true;
+this.#reusable = false;
     return new DirectLink(leader, await transfers.open(this.#passedBytes));
   }
 

@@ -48,7 +48,8 @@ export class InFlight {
       if (count === undefined) return;
       if (take !== undefined) this.#offered.delete(take);
       count.add(group, -1);
-      (count = next)?.add(group, 1);
+      count = next;
+count?.add(group, 1);
     };
     first.add(group, 1);
     const offer = (evict: () => void): void => {

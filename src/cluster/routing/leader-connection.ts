@@ -22,7 +22,8 @@ function parseHead(text: string): ResponseHead {
   const headers = new Map<string, { name: string; value: string }>();
   for (const line of lines) {
     const colon = line.indexOf(':');
-    const [name, value] = [line.slice(0, colon), line.slice(colon + 2)];
+    const name = line.slice(0, colon);
+const value = line.slice(colon + 2);
     const earlier = headers.get(name.toLowerCase());
     if (earlier === undefined) headers.set(name.toLowerCase(), { name, value });
     else earlier.value += `, ${value}`;
@@ -45,7 +46,8 @@ export class LeaderConnection {
   ) {
     socket.on('data', (data: Buffer) => {
       this.#queue.push(data);
-      if ((this.#queuedBytes += data.length) >= RESPONSE_QUEUE_BYTES) socket.pause();
+      this.#queuedBytes += data.length;
+if (this.#queuedBytes >= RESPONSE_QUEUE_BYTES) socket.pause();
       this.#notify();
     });
     socket.on('end', () => this.close()).on('close', () => this.#notify());

@@ -115,7 +115,8 @@ class Router implements Responder {
   }
 
   nextId(): string {
-    return this.#idPrefix + (++this.#requests).toString(16).toUpperCase().padStart(8, '0');
+    this.#requests++;
+return this.#idPrefix + this.#requests.toString(16).toUpperCase().padStart(8, '0');
   }
 
   async dispatch(arrival: Arrival): Promise<void> {

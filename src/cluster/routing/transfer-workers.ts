@@ -42,7 +42,8 @@ export function connectTransfer(path: string, id: number, skipBytes: number): Tr
     socket.on('error', () => socket.destroy()).write(`${DIRECT_VERSION} ${id} ${skipBytes} ${kind}\n`);
     return socket;
   };
-  const [control, body] = [open('control'), open('body')];
+  const control = open('control');
+const body = open('body');
   // The worker would wait for the other connection for ever.
   for (const socket of [control, body])
     socket.on('error', ({ syscall }: NodeJS.ErrnoException) => {

@@ -63,7 +63,8 @@ export class BackupRun {
     const resumed = pending !== undefined && (await this.#resume(pending.snapshot, interrupted?.base && base));
     if (resumed) base = await this.#usable(pending);
     for (let copies = 1; ; copies++) {
-      const [snapshot, before] = [await this.#snapshotOrPresent(), this.#missingOf(base)];
+      const snapshot = await this.#snapshotOrPresent();
+const before = this.#missingOf(base);
       const { kept, isFull, unreadable } = await this.#send(snapshot, base);
       const { damage, missing = NO_FILES, startsOver } = this.backup;
       // The list had no room for all, and some of its files can be read again.
@@ -164,13 +165,15 @@ export class BackupRun {
 
   /** The snapshot does not belong to the snapshot schedule, which therefore never deletes it. */
   async #takeSnapshot(): Promise<Snapshot> {
-    const [{ snapshots }, { cluster }] = [this.site.pool.namespace, this.site];
+    const { snapshots } = this.site.pool.namespace;
+const { cluster } = this.site;
     const prefix = `backup-${this.backup.name}-`;
     const name = prefix + timeName(this.site.clock.now().seconds, (each) => snapshots.get(prefix + each) !== undefined);
     const earlier = this.#own;
     this.work.signal.throwIfAborted();
     await this.#record([...earlier, { name }]);
-    const [revision, ownership] = [await cluster?.mapRevision().catch(ignoreFailure), watchOwnership(this.site)];
+    const revision = await cluster?.mapRevision().catch(ignoreFailure);
+const ownership = watchOwnership(this.site);
     const snapshot = await snapshots.create(name, false, 'index', true).catch(async (thrown: unknown) => {
       if (isErrno(thrown, 'EEXIST')) await this.#record(earlier);
       throw thrown;
@@ -208,7 +211,7 @@ export class BackupRun {
     if (keepsAll && (await destination.canKeepAll?.()) === false)
       this.#notes.add('The other machine still applies the --keep of its forced command, if it has one. Upgrade Ostraka there.');
     const delivery: Delivery = {
-      ...{ transfer, force: work.force, isReturn, keepsAll, expiresOthers: backup.expiresOthers },
+      transfer, force: work.force, isReturn, keepsAll, expiresOthers: backup.expiresOthers,
       accounts: backup.accounts ? await this.#accounts() : undefined,
       definitions: await definitionsFor(site, this.backup, snapshot, this.#notes),
       keep: keepsAll ? undefined : backup.keep,

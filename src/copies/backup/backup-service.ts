@@ -154,7 +154,8 @@ export class BackupService implements CopiesReporter {
   }
 
   async reports(): Promise<CopiesReport> {
-    const [backups, replicas] = [await this.definitions.all(), await this.site.mirrors.all()];
+    const backups = await this.definitions.all();
+const replicas = await this.site.mirrors.all();
     return { backups: backups.map((backup) => this.#report(backup)), replicas: replicas.map(mirrorReport) };
   }
 

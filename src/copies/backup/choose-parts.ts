@@ -144,7 +144,10 @@ async function earlierPoints(open: OpenPart, newest: readonly Source[]): Promise
 /** @param own the partition to whose points `choice` refers */
 export async function chooseParts(open: OpenPart, own: number, choice: PointChoice): Promise<Parts> {
   const first = await sourceOf(open, own, await withPart(open, own, (destination) => choosePoint(destination, choice)));
-  const [newest, notes, lacking, shares] = [new Array<Source>(), new Array<string>(), new Array<string>(), new Shares()];
+  const newest = new Array<Source>();
+const notes = new Array<string>();
+const lacking = new Array<string>();
+const shares = new Shares();
   const absent: number[] = [];
   for (let partition = 0; partition < PARTITIONS_MAX; partition++) {
     const source = await matching(open, partition, choice, first);

@@ -8,7 +8,8 @@ import type { PointReport } from './results.js';
 import type { Destination } from './destination.js';
 
 /** A refusal describes this many pools, each by this many digits of its id. */
-const [POOLS_SHOWN, ID_DIGITS] = [8, 8];
+const POOLS_SHOWN = 8;
+const ID_DIGITS = 8;
 const LIST_HINT = '"ostraka backup list --from ADDRESS" shows the points.';
 
 export interface PointChoice {

@@ -103,9 +103,12 @@ class Plan {
   }
 
   async #inBucket(bucket: string, rest: Path): Promise<Fetch[]> {
-    const [fetches, files] = [new Array<Fetch>(), new Array<Fetch>()];
+    const fetches = new Array<Fetch>();
+const files = new Array<Fetch>();
     for (const share of this.#sharesOf(bucket)) {
-      const [{ source }, path, top] = [share, [...share.path, ...rest], { share, prefix: '', isEscaped: false }];
+      const { source } = share;
+const path = [...share.path, ...rest];
+const top = { share, prefix: '', isEscaped: false };
       const kind = await this.kindAt(source, path);
       if (kind === 'directory') fetches.push({ source, path, buckets: [], inside: rest.reduce(descend, top) });
       if (kind === 'file' && supplies(share, keyIn(rest.slice(0, -1).reduce(descend, top), rest.at(-1) ?? '')))

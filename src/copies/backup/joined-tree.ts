@@ -80,7 +80,7 @@ export const keysBelow = (prefix: string): { start: string; end: string } => ({ 
 
 const withoutObject = (attributes: NodeAttributes): NodeAttributes => ({
   ...attributes,
-  ...{ flags: INODE_IMPLICIT, lockedUntilMs: 0, etag: '', version: 0, object: NOTHING, parts: NOTHING },
+  flags: INODE_IMPLICIT, lockedUntilMs: 0, etag: '', version: 0, object: NOTHING, parts: NOTHING,
 });
 
 const newMerged = (): Merged => ({ below: new Map() });
@@ -120,7 +120,9 @@ export class JoinedTree {
   ) {}
 
   begin(piece: Piece): void {
-    [this.#piece, this.#directories, this.#dropped] = [piece, new Map<NodeId, Directory>(), new IdSet()];
+    this.#piece = piece;
+this.#directories = new Map<NodeId, Directory>();
+this.#dropped = new IdSet();
     this.#pieces++;
   }
 
@@ -155,7 +157,8 @@ export class JoinedTree {
     const place: Place = parent === undefined ? { kind: 'top' } : this.#freePlace(parent, directory.name);
     this.#out.push({ ...node, place }, ...xattrs);
     merged.attributes = node.attributes;
-    return (merged.id = node.id);
+    merged.id = node.id;
+return merged.id;
   }
 
   #freePlace(parent: Directory, wanted: string): NamePlace {
@@ -184,7 +187,8 @@ export class JoinedTree {
     if (parent === undefined) return this.#pass(node);
     if (!('share' in parent.place)) return this.#outside(node, parent, place.name, [...parent.place, place.name]);
     const within = descend(parent.place, place.name);
-    const [{ spans }, keys] = [within.share, keysBelow(within.prefix)];
+    const { spans } = within.share;
+const keys = keysBelow(within.prefix);
     if (!within.isEscaped && !spans.some((span) => overlaps(span, keys))) return this.#drop(id);
     if (!within.isEscaped && spans.some((span) => covers(span, keys))) return this.#pass(node, this.#freePlace(parent, place.name));
     this.#inBucket(node, {
@@ -216,7 +220,8 @@ export class JoinedTree {
   /** A directory that only leads to the keys of others must not stay, because an empty one is a key. */
   #inBucket(node: NodeChange, directory: Directory & { readonly place: InBucket }): void {
     const { share, prefix, isEscaped } = directory.place;
-    const isTop = (directory.top ??= directory) === directory;
+    directory.top ??= directory;
+const isTop = directory.top === directory;
     const isOwn = isEscaped || prefix === '' || supplies(share, prefix);
     const isKey = isOwn && !isEscaped && prefix !== '' && (node.attributes.etag !== '' || (node.attributes.flags & INODE_IMPLICIT) === 0);
     const { id } = directory.merged;
@@ -270,14 +275,16 @@ export class JoinedTree {
   /** A pool keeps a key in `.s3-keys` if a directory has its path. */
   #escapedPlace(top: Directory, key: string): NamePlace {
     const names = escapedPathOf(key);
-    let [merged, parent] = [top.merged, this.#keep(top)];
+    let merged = top.merged;
+let parent = this.#keep(top);
     for (const name of names.slice(0, -1)) {
       merged = below(merged, name);
       if (merged.id === undefined && top.merged.attributes !== undefined) {
         const attributes = withoutObject(top.merged.attributes);
-        this.#out.push({
+        merged.id = ++this.#madeIds;
+this.#out.push({
           kind: 'node',
-          id: (merged.id = ++this.#madeIds),
+          id: merged.id,
           place: { kind: 'name', parent, name },
           attributes,
           base: 0,

@@ -32,12 +32,18 @@ export class Meter implements Gauge {
 
   begin(step: Step): void {
     this.#retrying = null;
-    if (step === 'sending' || step === 'receiving' || step === 'checking') [this.#doneBytes, this.#totalBytes] = [0, null];
-    [this.#step, this.#progress, this.#isMirror] = [step, new Progress(this.clock), false];
+    if (step === 'sending' || step === 'receiving' || step === 'checking') {
+this.#doneBytes = 0;
+this.#totalBytes = null;
+}
+    this.#step = step;
+this.#progress = new Progress(this.clock);
+this.#isMirror = false;
   }
 
   expect(total: Amount): void {
-    [this.#totalBytes, this.#progress.totalBytes] = [total.bytes, weightOf(total)];
+    this.#totalBytes = total.bytes;
+this.#progress.totalBytes = weightOf(total);
   }
 
   advance(done: Amount): void {
@@ -57,7 +63,10 @@ export class Meter implements Gauge {
   mirror({ done_bytes: done, total_bytes: total, fraction }: Pick<TransferProgress, 'done_bytes' | 'total_bytes' | 'fraction'>): void {
     if (this.#step === 'connecting' || (this.#step === 'publishing' && total !== null)) return;
     this.#isMirror = true;
-    if (this.#step !== 'publishing') [this.#doneBytes, this.#totalBytes] = [done, total];
+    if (this.#step !== 'publishing') {
+this.#doneBytes = done;
+this.#totalBytes = total;
+}
     if (fraction !== null) this.reach(Math.max(0, Math.min(1, fraction)));
   }
 

@@ -11,7 +11,8 @@ import type { Destination, DestinationOptions } from './destination.js';
 /** The other machine answers ECANCELED while its daemon restarts. */
 const BROKEN_LINK: readonly string[] = ['ECONNRESET', 'EHOSTUNREACH', 'ETIMEDOUT', 'EPIPE', 'ECANCELED'];
 /** A session that has lasted this long ends an outage. One outage takes about 45 sessions. */
-const [RECOVERED_MS, SESSIONS_MAX] = [300_000, 500];
+const RECOVERED_MS = 300_000;
+const SESSIONS_MAX = 500;
 
 /** Returns the normal form of an address. @throws OperatingError EINVAL */
 export function normaliseDestination(text: string): string {
@@ -69,7 +70,8 @@ export async function reconnecting<T>({ clock, gauge, signal }: Work, attempt: (
     try {
       return await attempt();
     } catch (thrown) {
-      const [error, hasBegun] = [asOperatingError(thrown), gauge.report().step !== 'connecting'];
+      const error = asOperatingError(thrown);
+const hasBegun = gauge.report().step !== 'connecting';
       if (hasBegun && (retries === undefined || clock.monotonicMs() - startMs > RECOVERED_MS))
         retries = new Retries({ clock, signal, onRetry: gauge.onRetry });
       // The other machine holds the directory for the broken session until it notices the silence.

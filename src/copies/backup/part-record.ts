@@ -32,7 +32,8 @@ export function commonSpans(a: readonly KeySpan[], b: readonly KeySpan[]): KeySp
 }
 
 export function spanText({ start, end }: KeySpan): string {
-  const [from, before] = [JSON.stringify(toText(start)), JSON.stringify(toText(end))];
+  const from = JSON.stringify(toText(start));
+const before = JSON.stringify(toText(end));
   if (start === '') return end === KEYS_END ? 'all keys' : `the keys before ${before}`;
   return end === KEYS_END ? `the keys from ${from} on` : `the keys from ${from} up to ${before}`;
 }
@@ -60,7 +61,8 @@ export function watchOwnership({ pool }: Site): () => Owned {
 }
 
 export async function partRecordOf(site: Site, cluster: SiteCluster, state: SavedState, owned: Owned): Promise<PartRecord> {
-  const [paths, buckets] = [new StatePaths(state, site.clock), new Array<PartRecord['buckets'][number]>()];
+  const paths = new StatePaths(state, site.clock);
+const buckets = new Array<PartRecord['buckets'][number]>();
   for await (const { name, directory } of tableRows(state, 'bucket', site.clock)) {
     const entry = directory === ROOT_INO ? undefined : await paths.directory(directory);
     const path = directory === ROOT_INO ? [] : entry && (await paths.pathOf(entry));

@@ -103,7 +103,7 @@ export class RestorePlanner {
     if (isCopy && site.pool.namespace.metadataStore.ownerQuotas.rows.size > 0)
       this.#note("The copies count against their owners' quotas until you delete them.");
     return {
-      ...{ isCopy, original, strangers, publicBlocks: blocks ? PUBLIC_BLOCKS.join() : undefined },
+      isCopy, original, strangers, publicBlocks: blocks ? PUBLIC_BLOCKS.join() : undefined,
       ...(options.exact ? { isExposed: false, keepers: [] } : await this.#exposure(destination, hasOriginals, isBeside && original === 0)),
       settings: isCopy ? undefined : await this.#define(strangers),
     };
@@ -119,7 +119,8 @@ export class RestorePlanner {
 
   /** The top of a single file is its directory. */
   async #original(): Promise<number> {
-    const [live, path] = [stateAt(this.site), stored(this.#origin)];
+    const live = stateAt(this.site);
+const path = stored(this.#origin);
     return (await rowAt(live, path).catch(ignoreFailure)) === undefined ? 0 : ((await directoriesOn(live, path)).at(-1)?.ino ?? 0);
   }
 
@@ -141,7 +142,9 @@ export class RestorePlanner {
     isMoved: boolean,
   ): Promise<Pick<RestorePlan, 'isExposed' | 'keepers' | 'replaced'>> {
     const { site, download, options } = this;
-    const [live, parents, top] = [stateAt(site), destination.slice(0, -1), must(destination.at(-1), 'the root')];
+    const live = stateAt(site);
+const parents = destination.slice(0, -1);
+const top = must(destination.at(-1), 'the root');
     const operator = ownUid();
     if (parents.some((row) => admitsOnly(row, operator))) return { isExposed: false, keepers: [operator] };
     const isPrepared = site.pool.namespace.metadataStore.mirrors.get(top.ino)?.receipt?.madeDirectory !== true;

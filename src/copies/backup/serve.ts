@@ -257,7 +257,8 @@ export class ServedSession {
       (await this.#outgoing(path, state, [], since).catch(ignoreFailure)) ?? (await this.#outgoing(path, state, []));
     const problems: string[] = [];
     let { missing } = outgoing;
-    let [readBytes, lostBytes] = [0, 0];
+    let readBytes = 0;
+let lostBytes = 0;
     this.work.gauge.begin('checking');
     try {
       await readChanges(outgoing, { position: START, copiesData: true, takesShares: true }, this.work, (changes) => {

@@ -10,7 +10,8 @@ import type { CheckRequest, DamagedPoint, Destination, Verdict } from './destina
 /** The default period in which the runs read all of a backup back. */
 export const VERIFY_SECONDS = 30 * 86_400;
 /** A run that has much to read back records its progress after this share, or these bytes if that is more. */
-const [STEP_SHARE, STEP_BYTES] = [0.05, 64 * GiB];
+const STEP_SHARE = 0.05;
+const STEP_BYTES = 64 * GiB;
 
 /** The copy that a run has just made. */
 export interface NewCopy {
@@ -43,7 +44,8 @@ export class Verification {
     const since = Math.min(now, this.backup.verifying?.since ?? now);
     // The share is that of the next run's time, so the period is never exceeded.
     const due = verifySeconds === 0 ? 0 : Math.min(1, (now + everySeconds - since) / verifySeconds);
-    let [share, repaired] = [this.backup.verifying?.share ?? 0, 0];
+    let share = this.backup.verifying?.share ?? 0;
+let repaired = 0;
     do {
       share = Math.min(due, share + Math.max(STEP_SHARE, STEP_BYTES / (findings?.bytes ?? 0)));
       repaired += (await this.#check({ share, sources: copy.sources }, share === 1, { verifying: { since, share } }, copy)).repaired;
@@ -57,7 +59,8 @@ export class Verification {
 
   /** Records that points have gone. */
   async afterExpiry(): Promise<void> {
-    const [findings, { damage }] = [await this.destination.findings?.(), this.backup];
+    const findings = await this.destination.findings?.();
+const { damage } = this.backup;
     if (findings !== undefined) await this.update({ findings, damage: withPoints(damage, findings.damaged.map(String)) });
   }
 
@@ -65,7 +68,9 @@ export class Verification {
     const { site, destination, backup } = this;
     const state = copy?.state ?? backup.lastState;
     const verdict = await destination.check({ ...how, state, known: backup.findings, suspects: backup.suspects });
-    const [points, findings, at] = [await destination.points(), await destination.findings?.(), site.clock.now().seconds];
+    const points = await destination.points();
+const findings = await destination.findings?.();
+const at = site.clock.now().seconds;
     const newest = points.findLast((each) => each.state === state);
     const problems = [...verdict.problems];
     if (state !== undefined && newest === undefined) problems.unshift('The destination lacks the last copy that this backup has made.');
@@ -85,7 +90,7 @@ export class Verification {
       ...(backup.suspects !== undefined && { suspects: undefined }),
       ...(readsAll && verdict.points > 0 && { verifiedSeconds: at, verifying: { since: at, share: 0 } }),
       ...(copy !== undefined && { lastState: state, lastRunSeconds: copy.report.at }),
-      ...{ findings, risks: [...verdict.risks], damage: withPoints(damage, damaged), startsOver: lacks?.needsWholeCopy },
+      findings, risks: [...verdict.risks], damage: withPoints(damage, damaged), startsOver: lacks?.needsWholeCopy,
       // A repository first gets the lost bytes back into their packs, which repairs its older points too. Only a run can do that.
       ...((copy !== undefined || findings === undefined) && {
         missing: lacks?.missing && { files: lacks.missing.files, count: lacks.missing.count },

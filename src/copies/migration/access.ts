@@ -56,7 +56,8 @@ export async function renewedKeys(access: SourceAccess, clock: Clock): Promise<(
     const found = await keysOf(access, clock).then(checked).catch(ignoreFailure);
     // Permanent keys show that the daemon has another profile of this name than the command.
     if (found?.sessionToken !== undefined) keys = found;
-    [dueSeconds, renewing] = [nextSeconds(), undefined];
+    dueSeconds = nextSeconds();
+renewing = undefined;
     return keys;
   };
   return () => (clock.now().seconds < dueSeconds ? Promise.resolve(keys) : (renewing ??= renew()));

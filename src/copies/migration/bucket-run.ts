@@ -106,7 +106,8 @@ export class BucketRun {
     const protection = await protectionOf({ source, name });
     const from = { source, name, isVersioned: protection.state !== undefined && (await listsVersions({ source, name })) };
     if (protection.state !== undefined && !from.isVersioned) this.#leaveOut('the older versions: the source does not list them as S3 does');
-    const hadVersions = (this.#hasOwnObjects = await this.#hasVersions());
+    const hadVersions = await this.#hasVersions();
+this.#hasOwnObjects = hadVersions;
     await this.#protect(protection);
     if (!dryRun) await this.#settings(false);
     const bucket = dryRun ? this.#bucket : bucketNamed(store, name);
@@ -137,13 +138,16 @@ export class BucketRun {
     const stopCounting = source.clock.after(COUNT_AFTER_MS, () => void this.#count(from).catch(ignoreFailure));
     await this.#copy(pairedKeys(batches(), store, bucket), copier).finally(stopCounting);
     this.#hasOwnObjects = copier.hasOwnObjects;
-    [report.total_versions, report.total_bytes, report.state] = [report.done_versions, report.done_bytes, 'verifying'];
+    report.total_versions = report.done_versions;
+report.total_bytes = report.done_bytes;
+report.state = 'verifying';
     if (!dryRun && report.failures === 0) await origins.setRecorded(bucketNamed(store, name), report.started_at);
     await store.settled();
     // A run that has changed nothing was itself a comparison of the histories.
     if (!dryRun && from.isVersioned && report.copied_versions + report.removed_versions > 0) await this.#verifyHistories(from);
     if (!dryRun) await verifyCurrent(from, store, bucketNamed(store, name), tally, copier);
-    [report.total_versions, report.total_bytes] = [report.done_versions, report.done_bytes];
+    report.total_versions = report.done_versions;
+report.total_bytes = report.done_bytes;
     await store.settled();
     if (JSON.stringify(await protectionOf(from)) !== JSON.stringify(protection))
       tally.problem({ key: null, version: null, reason: 'the versioning or Object Lock has changed during the run', failed: true });
@@ -152,10 +156,17 @@ export class BucketRun {
 
   async #count(from: SourceBucket): Promise<void> {
     const { report } = this.parts.tally;
-    let [versions, bytes] = [0, 0];
+    let versions = 0;
+let bytes = 0;
     for await (const batch of sourceKeys(from))
-      for (const { size } of batch.flatMap(({ there }) => there)) [versions, bytes] = [versions + 1, bytes + size];
-    if (report.state === 'copying') [report.total_versions, report.total_bytes] = [versions, bytes];
+      for (const { size } of batch.flatMap(({ there }) => there)) {
+versions = versions + 1;
+bytes = bytes + size;
+}
+    if (report.state === 'copying') {
+report.total_versions = versions;
+report.total_bytes = bytes;
+}
   }
 
   async #copy(pairs: AsyncGenerator<KeyPair, void, undefined>, copier: KeyCopier): Promise<void> {
@@ -167,9 +178,11 @@ export class BucketRun {
     };
     const work = async (pair: KeyPair): Promise<void> => {
       const versions = Math.max(pair.there.length, pair.here.length);
-      [running.keys, running.versions] = [running.keys + 1, running.versions + versions];
+      running.keys = running.keys + 1;
+running.versions = running.versions + versions;
       await copier.copy(pair).catch((thrown: unknown) => running.failures.push(asOperatingError(thrown)));
-      [running.keys, running.versions] = [running.keys - 1, running.versions - versions];
+      running.keys = running.keys - 1;
+running.versions = running.versions - versions;
       running.wake();
     };
     try {

@@ -21,7 +21,8 @@ export function lostOf(rows: readonly OriginRow[], own: readonly OwnVersion[]): 
 
 /** Returns the rows that copied versions lack. */
 export function unrecorded(rows: readonly OriginRow[], own: readonly OwnVersion[], { matched }: Comparison): OriginRow[] {
-  const [versions, origins] = [new Set(rows.map(({ version }) => version)), new Set(rows.map(({ origin }) => origin))];
+  const versions = new Set(rows.map(({ version }) => version));
+const origins = new Set(rows.map(({ origin }) => origin));
   const ids = new Map(matched.map(([{ id }, mine]) => [mine, id]));
   return own.flatMap((each) => {
     const { listed, mark } = each;
@@ -39,7 +40,8 @@ export function withoutRestored(own: readonly OwnVersion[], rows: readonly Origi
   const copies = new Map(rows.map(({ origin, version }) => [origin, version]));
   return own.map((each) => {
     if (each.mark === undefined) return each;
-    const [origin, { version }] = [originDigest(sourceIdOf(each.mark.id)), each.listed];
+    const origin = originDigest(sourceIdOf(each.mark.id));
+const { version } = each.listed;
     const copy = copies.get(origin) ?? version;
     copies.set(origin, copy);
     // An older one is a copy that a run has repeated to correct the order.

@@ -248,7 +248,8 @@ export class Download {
       first?.destroy();
       refuse('EBADMSG', 'the source has sent a part without a length, or with too large a one');
     }
-    let [response, attemptOffset] = [first, this.#offset];
+    let response = first;
+let attemptOffset = this.#offset;
     const stream = await hasher.open({ algorithms: algorithm === undefined ? ['MD5'] : ['MD5', algorithm], chunks: false }, size);
     const attempt = async (): Promise<void> => {
       attemptOffset = this.#offset;

@@ -76,7 +76,8 @@ export function compareHistories(there: readonly SourceVersion[], here: readonly
     matched.push([version, own]);
     return at;
   };
-  const [gaps, newer]: [SourceVersion[], SourceVersion[]] = [[], []];
+  const gaps: SourceVersion[] = [];
+const newer: SourceVersion[] = [];
   let last = -1;
   for (const version of there) {
     const at = match(version, last);

@@ -84,7 +84,10 @@ export class KeyCopier {
     const { store, origins, bucket, from, hasObjectLock } = this.#options;
     const sample = there.find(({ isMarker }) => !isMarker);
     if (sample !== undefined)
-      await (this.#rightsChecked = this.#rightsChecked.then((isDone) => isDone || new Download(from, sample).checkRights(hasObjectLock)));
+      {
+this.#rightsChecked = this.#rightsChecked.then((isDone) => isDone || new Download(from, sample).checkRights(hasObjectLock));
+await this.#rightsChecked;
+}
     const read: OwnVersion[] = [];
     await this.#attempt(key, null, async () => {
       for (const listed of here) {
@@ -129,7 +132,8 @@ export class KeyCopier {
     for (const version of gaps) await this.#attempt(key, version.id, () => this.#explainGap(version));
     for (const version of [...matched.map(([each]) => each), ...gaps]) tally.passed(version);
     const appended = await this.#append(there, newer, own, conflictOf(newer, own, recopies ? [] : lost));
-    const [current, top] = [there.at(-1), own.at(-1)];
+    const current = there.at(-1);
+const top = own.at(-1);
     if (current !== undefined && newer.length > 0 && appended.at(-1) !== current) tally.explain(key);
     else if (current?.isMarker === false && newer.length === 0 && top !== undefined && !isCopied(top) && extra.includes(top)) {
       this.#leaveOut(current, top.listed.isMarker ? HIDDEN : WRITTEN);
@@ -319,7 +323,8 @@ export class KeyCopier {
     const hint = version.listed;
     if (hint && isAsMarked(digestsOf({ tags: hint.tags, lock: lockOfHeaders((name) => hint.headers.get(name)) }))) return;
     const wanted = await new Download(from, version).mutable(hasObjectLock);
-    const [theirs, ours] = [digestsOf(wanted), digestsOf(mutableOf(info))];
+    const theirs = digestsOf(wanted);
+const ours = digestsOf(mutableOf(info));
     if (isAsMarked(theirs)) return;
     const follows = (part: 'tags' | 'lock'): boolean => theirs[part] !== mark[part] && ours[part] !== theirs[part];
     if ((['tags', 'lock'] as const).some((part) => follows(part) && ours[part] !== mark[part]))

@@ -65,7 +65,8 @@ export async function bucketNames(source: Source): Promise<string[]> {
 
 function entryOf(entry: XmlElement, decode: (text: string) => string): SourceVersion {
   const isMarker = entry.name === 'DeleteMarker';
-  const [size, modifiedMs] = [Number(textOf(entry, 'Size') ?? (isMarker ? 0 : NaN)), parseTimestamp(textOf(entry, 'LastModified') ?? '')];
+  const size = Number(textOf(entry, 'Size') ?? (isMarker ? 0 : NaN));
+const modifiedMs = parseTimestamp(textOf(entry, 'LastModified') ?? '');
   const key = decode(textOf(entry, 'Key') ?? '');
   if (key === '' || modifiedMs === undefined || !Number.isSafeInteger(size) || size < 0)
     return invalid('has an entry without a key, a time or a size');
@@ -73,7 +74,7 @@ function entryOf(entry: XmlElement, decode: (text: string) => string): SourceVer
   // Releases of MinIO without this element do not list the tags.
   const isComplete = entry.all('Internal').length > 0;
   return {
-    ...{ key, size, modifiedMs: Math.max(0, modifiedMs), id: textOf(entry, 'VersionId') || NULL_ID },
+    key, size, modifiedMs: Math.max(0, modifiedMs), id: textOf(entry, 'VersionId') || NULL_ID,
     isMarker,
     isLatest: flagOf(entry, 'IsLatest') !== false,
     etag: (textOf(entry, 'ETag') ?? '').replaceAll('"', ''),
@@ -85,7 +86,8 @@ function entryOf(entry: XmlElement, decode: (text: string) => string): SourceVer
 /** Some servers list all delete markers before or after all versions. Their times then give the order, and the document breaks ties. */
 function interleaved(entries: SourceVersion[]): SourceVersion[] {
   const split = entries.findIndex(({ isMarker }) => isMarker !== entries[0]?.isMarker);
-  const [first, second] = [entries.slice(0, split), entries.slice(split)];
+  const first = entries.slice(0, split);
+const second = entries.slice(split);
   if (split < 0 || second.some(({ isMarker }) => isMarker === entries[0]?.isMarker)) return entries;
   const precedes = (a: SourceVersion, b: SourceVersion): boolean =>
     (compare(a.key, b.key) || Number(b.isLatest) - Number(a.isLatest) || b.modifiedMs - a.modifiedMs) < 0;

@@ -34,8 +34,8 @@ interface Run {
 }
 
 const NOTHING_DONE = {
-  ...{ error: null, ended_at: null, total_versions: null, total_bytes: null, done_versions: 0, done_bytes: 0, copied_versions: 0 },
-  ...{ copied_bytes: 0, updated_versions: 0, removed_versions: 0, changed_settings: 0, unverified_versions: 0, left_out: 0, failures: 0 },
+  error: null, ended_at: null, total_versions: null, total_bytes: null, done_versions: 0, done_bytes: 0, copied_versions: 0,
+  copied_bytes: 0, updated_versions: 0, removed_versions: 0, changed_settings: 0, unverified_versions: 0, left_out: 0, failures: 0,
 };
 
 const STOPPED = 'the daemon has stopped or restarted';

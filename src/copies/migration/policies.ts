@@ -21,7 +21,8 @@ function statementsOf(text: string): Map<string, Statement> {
 
 /** Returns a policy with the grants that two valid policies share, and the denials of both. It allows no more than either. */
 export function commonPolicy(ours: string, theirs = '{}'): string | undefined {
-  const [here, there] = [statementsOf(ours), statementsOf(theirs)];
+  const here = statementsOf(ours);
+const there = statementsOf(theirs);
   const kept = [...new Map([...here, ...there])].filter(([key, { Effect }]) => Effect !== 'Allow' || (here.has(key) && there.has(key)));
   if (kept.length === 0) return undefined;
   if (kept.length === there.size && kept.every(([key]) => there.has(key))) return theirs;

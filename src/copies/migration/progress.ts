@@ -8,7 +8,8 @@ const VERSION_WEIGHT_BYTES = 100_000;
 
 /** Returns how much of the copying is done, or null while a total is unknown. */
 export function fractionOf(migrations: readonly Migration[]): number | null {
-  let [done, total] = [0, 0];
+  let done = 0;
+let total = 0;
   for (const each of migrations) {
     const weight = each.done_bytes + VERSION_WEIGHT_BYTES * each.done_versions;
     if (isRunning(each) && each.total_bytes === null) return null;

@@ -72,7 +72,8 @@ export async function protectionOf(at: At): Promise<Protection> {
   };
   const lock = state && (await documentOf(at, 'object-lock', 'ObjectLockConfiguration').catch(noteUnknown));
   const rule = lock?.all('Rule')[0]?.all('DefaultRetention')[0];
-  const [days, years] = [Number(textOf(rule, 'Days') ?? 0), Number(textOf(rule, 'Years') ?? 0)];
+  const days = Number(textOf(rule, 'Days') ?? 0);
+const years = Number(textOf(rule, 'Years') ?? 0);
   if (!(days >= 0 && years >= 0)) unknownLock = 'the default retention at the source cannot be read';
   const mode = textOf(rule, 'Mode') === 'COMPLIANCE' ? 'compliance' : 'governance';
   return {

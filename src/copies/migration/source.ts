@@ -107,7 +107,8 @@ export class Source {
 
   /** Makes one attempt. The caller must read the body with `pieces`, or destroy it. @throws Refusal; OperatingError ENOTCONN */
   async send(request: Request, redirects = 0): Promise<IncomingMessage> {
-    const [sentTo, signedFor] = [this.#url, this.#region];
+    const sentTo = this.#url;
+const signedFor = this.#region;
     const response = await this.#exchange(request);
     const { statusCode: status = 0 } = response;
     this.isMinio ||= /^minio/i.test(headerOf(response, 'server') ?? '');
@@ -126,7 +127,8 @@ export class Source {
           `the bucket is at ${host ?? ''}; if you trust that server, give it as --from`,
         );
       if (url.origin !== sentTo.origin || (region ?? signedFor) !== signedFor) {
-        [this.#url, this.#region] = [url, region ?? signedFor];
+        this.#url = url;
+this.#region = region ?? signedFor;
         return this.send(request, redirects + 1);
       }
     }

@@ -13,7 +13,8 @@ import type { Tally } from './tally.js';
 
 async function differenceOf(from: SourceBucket, store: ObjectStore, bucket: Bucket, key: string): Promise<string | undefined> {
   // A listing can be wrong or outdated too, so the objects themselves decide.
-  const [etag, info] = [await etagAtSource(from, key), await store.head(bucket, key)];
+  const etag = await etagAtSource(from, key);
+const info = await store.head(bucket, key);
   if (etag === info?.etag || (etag === undefined && info !== undefined && markOf(info) === undefined)) return undefined;
   const what = info === undefined ? 'this pool lacks it' : etag === undefined ? 'the source no longer serves it' : 'its contents differ';
   return `the key has changed during the run, or the source has listed it wrongly: ${what}`;

@@ -210,7 +210,9 @@ export class Delivery {
     const { log, name } = this.#options;
     if (this.failure === undefined) return;
     log('info', 'a target takes changes again', { id: name });
-    [this.failure, this.#retry, this.#roundLeft] = [undefined, { failures: 0, atMs: 0 }, 0];
+    this.failure = undefined;
+this.#retry = { failures: 0, atMs: 0 };
+this.#roundLeft = 0;
   }
 
   #failed(thrown: unknown): void {

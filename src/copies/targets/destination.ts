@@ -150,7 +150,8 @@ export class Destination {
   }
 
   async #put(reader: ObjectReader, headers: Headers): Promise<string> {
-    const [{ info }, place] = [reader, this.#place(reader.info.key)];
+    const { info } = reader;
+const place = this.#place(reader.info.key);
     const sizes = await partSizes(reader);
     if (sizes === undefined) {
       const md5 = /^[\da-f]{32}$/.test(info.etag) ? Buffer.from(info.etag, 'hex').toString('base64') : undefined;
@@ -185,7 +186,8 @@ export class Destination {
   async update(info: ObjectInfo, id: string, { hasLocks, isNew }: { hasLocks: boolean; isNew: boolean }): Promise<Lack[]> {
     const name = { ...this.#place(info.key), VersionId: id || undefined };
     const copy: Copy = { name, call: (send) => this.#call((options) => send(this.#sdk, options)) };
-    const [{ lock }, nowMs] = [info, toMs(this.clock.now())];
+    const { lock } = info;
+const nowMs = toMs(this.clock.now());
     const lacks: Lack[] = [];
     const lacking = (lack: Lack) => (thrown: unknown) => {
       const error = asOperatingError(thrown);
@@ -244,7 +246,7 @@ export class Destination {
     const retention = inForce(info.lock.retention, toMs(this.clock.now()));
     const all = {
       ...metadataHeaders(info),
-      ...{ [TAG_COUNT]: undefined, 'x-amz-missing-meta': undefined },
+      [TAG_COUNT]: undefined, 'x-amz-missing-meta': undefined,
       'x-amz-tagging': copiedTags(info.metadata),
       'x-amz-storage-class': storageClass,
       'x-amz-object-lock-mode': retention && MODES[retention.mode],
@@ -258,7 +260,8 @@ export class Destination {
     const parts: s3.CompletedPart[] = [];
     const mayRetry = (thrown: unknown, failures: number): boolean => isTransient(asOperatingError(thrown)) && failures < PART_ATTEMPTS_MAX;
     for (let start = 0; parts.length < sizes.length;) {
-      const [PartNumber, end] = [parts.length + 1, start + (sizes[parts.length] ?? 0)];
+      const PartNumber = parts.length + 1;
+const end = start + (sizes[parts.length] ?? 0);
       const put = (content: Content, more: Headers, options: SendOptions): Promise<s3.UploadPartCommandOutput> =>
         this.#sdk.send(withHeaders(new s3.UploadPartCommand({ ...upload, PartNumber, ...content }), more), options);
       const { ETag } = await retry(this.clock, PART_BACKOFF, () => this.#upload(reader, { start, end }, put), mayRetry);

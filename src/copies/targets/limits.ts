@@ -17,11 +17,13 @@ export const TRIM_MS = 250;
 /** An S3 request makes its event durable itself. The events of the mount wait this long, and then ask for a sync. */
 export const DURABLE_WAIT_MS = 200;
 /** The pause after a failure begins with the first of these, and doubles up to the second. */
-export const [RETRY_MS, RETRY_MS_MAX] = [500, 30_000];
+export const RETRY_MS = 500;
+export const RETRY_MS_MAX = 30_000;
 /** Each failed event is tried again within this many pauses. A dead target therefore gets at most 256 repeated requests in one. */
 export const RETRY_ROUNDS = 16;
 /** A request fails if it makes no progress for this long. A server may take long to join the parts of an upload. */
-export const [SILENCE_MS, COMPLETION_SILENCE_MS] = [30_000, 600_000];
+export const SILENCE_MS = 30_000;
+export const COMPLETION_SILENCE_MS = 600_000;
 /** A scan lists this many versions in a step, and waits while the queue is longer than this. */
 export const SCAN_VERSIONS = 256;
 /** A copy of an older version looks at this many of the key's newest, to find the one that must stay current at the target. */

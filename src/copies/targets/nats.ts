@@ -78,7 +78,7 @@ export class NatsSender implements Sender {
     // The delivery retries by itself, and must not follow the server to other addresses.
     const fixed = { reconnect: false, ignoreClusterUpdates: true, name: 'ostraka', timeout: SILENCE_MS, noAsyncTraces: true };
     const options = { servers: url.host, ...fixed, ...loginOf(access, url) };
-    const secure = () => connect({ ...options, tls: { ca, ...identityOf(url.hostname), ...{ secureContext: trustOf({ ca }) } } });
+    const secure = () => connect({ ...options, tls: { ca, ...identityOf(url.hostname), secureContext: trustOf({ ca }) } });
     // The library also begins TLS if the server offers it, but then takes no options.
     const ifDistrusted = (thrown: unknown) => (String(thrown).includes('certificate') ? secure() : natsFailure(thrown));
     const link: Link = {
@@ -93,7 +93,8 @@ export class NatsSender implements Sender {
 
   async #publish(messages: readonly { readonly text: string; readonly id?: string }[]): Promise<void> {
     if (this.#closing.signal.aborted) throw new OperatingError('ECANCELED', 'the delivery has stopped');
-    const linking = (this.#link ??= this.#connect().catch(natsFailure));
+    this.#link ??= this.#connect().catch(natsFailure);
+const linking = this.#link;
     const publish = async (): Promise<void> => {
       const link = await linking;
       const { connection } = link;

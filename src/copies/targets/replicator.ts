@@ -131,7 +131,8 @@ export class Replicator implements Sender {
    * at present, so it is final only if it is repeated after the target has accepted another request.
    */
   async #attempt(name: VersionName, id: string | undefined, isAdmitted = false): Promise<Sent | OperatingError> {
-    const number = ++this.#begun;
+    this.#begun++;
+const number = this.#begun;
     const outcome = await this.#transfer(name, id).catch(asOperatingError);
     if (!(outcome instanceof OperatingError) && outcome.id !== undefined && id === undefined)
       this.#accepted = Math.max(this.#accepted, number);
@@ -156,7 +157,8 @@ export class Replicator implements Sender {
       const rule = replicationRuleFor(rulesOf(bucket).replication, target.name, key, new Map(objectTags(info.metadata)));
       // Without versions, the target has only the current one.
       if (id === '' && !info.age.isCurrent) return { id };
-      const [isNew, hasLocks] = [id === undefined, bucket.objectLock === true];
+      const isNew = id === undefined;
+const hasLocks = bucket.objectLock === true;
       const copy = id ?? (await destination.put(reader, rule?.storage_class));
       const lacks = await destination.update(info, copy, { hasLocks, isNew }).catch((thrown: unknown) => {
         // The target's own rules may have removed the copy.

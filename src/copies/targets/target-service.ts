@@ -72,7 +72,8 @@ export class TargetService {
     const ca = access.kind === 's3' ? parseStoreAddress(access.url).ca : access.ca;
     if (ca !== undefined) await readAuthorities(ca);
     const json = JSON.stringify(access);
-    const [sealed, generation] = [await pool.secrets.seal(json), randomIdText(random, 8)];
+    const sealed = await pool.secrets.seal(json);
+const generation = randomIdText(random, 8);
     const define = (old: TargetRow | undefined): TargetRow => {
       const isSame = (row: TargetRow): boolean =>
         pool.secrets.open(row.access) === json && row.backlogMax === settings.backlogMax && row.buckets.join() === settings.buckets.join();
@@ -99,7 +100,8 @@ export class TargetService {
   /** Removes a target and its backlog. The rules that name it stay, and have no effect. */
   remove(name: string, isForced: boolean): Promise<void> {
     return this.#paused(name, async () => {
-      const [users, { first = 0, next = 0 }] = [this.#usersOf(name), this.#queues.get(name) ?? {}];
+      const users = this.#usersOf(name);
+const { first = 0, next = 0 } = this.#queues.get(name) ?? {};
       if (!isForced && users.length > 0)
         refuse('EBUSY', `the bucket "${users.join('", "')}" uses the target`, 'Remove its rules first, or give --force.');
       if (!isForced && next > first) refuse('EBUSY', `${next - first} changes wait for the target`, 'To discard them, give --force.');
@@ -163,10 +165,10 @@ export class TargetService {
       const [oldest] = (await this.#queues.read(name, first, 1).catch(ignoreFailure)) ?? [];
       const held = refusal && oldest?.event ? { since: Math.floor(oldest.event.timeMs / 1000), message: refusal.message } : null;
       reports.push({
-        ...{ name, arn: arnOf(name), kind, address, buckets, used_by: this.#usersOf(name), backlog: next - first },
+        name, arn: arnOf(name), kind, address, buckets, used_by: this.#usersOf(name), backlog: next - first,
         backlog_max: target.backlogMax,
         lag_seconds: Math.max(0, Math.floor((toMs(clock.now()) - (oldest?.event?.timeMs ?? Infinity)) / 1000)),
-        ...{ delivered: this.#delivered.get(name) ?? 0, dropped, failed, last_refusal: (failed > 0 && target.lastRefusal) || null },
+        delivered: this.#delivered.get(name) ?? 0, dropped, failed, last_refusal: (failed > 0 && target.lastRefusal) || null,
         lacks: [...(target.lacks ?? [])],
         scanning: target.scan !== undefined,
         failure: this.#deliveries.get(name)?.failure ?? held,
@@ -202,10 +204,11 @@ export class TargetService {
 
   #deliver(name: string): void {
     const { pool, clock, log } = this.#options;
-    const [queues, target] = [this.#queues, this.#queues.get(name)?.target];
+    const queues = this.#queues;
+const target = this.#queues.get(name)?.target;
     if (!this.#isRunning || target === undefined || this.#deliveries.has(name)) return;
     const delivery = new Delivery({
-      ...{ name, queues, clock, log, index: pool.index, parallel: PARALLEL[target.kind] },
+      name, queues, clock, log, index: pool.index, parallel: PARALLEL[target.kind],
       tasks: pool.namespace.tasks.group({ clock, log }),
       connect: () => this.#connect(target),
       scan: () => scanStep(pool.namespace.objects, queues, name),

@@ -19,9 +19,11 @@ import type { ListedPage, ListOptions } from './object/object-client.js';
 
 const TEMPORARY = '.ostraka-partial';
 /** Writers that have deleted each other's files pause for a random time, which grows with each attempt. */
-const [ATTEMPTS_MAX, PAUSE_MS] = [8, 20];
+const ATTEMPTS_MAX = 8;
+const PAUSE_MS = 20;
 /** The size of a write without and with a limit on the bandwidth. */
-const [WRITE_BYTES, PACED_BYTES] = [8 * MiB, 64 * KiB];
+const WRITE_BYTES = 8 * MiB;
+const PACED_BYTES = 64 * KiB;
 
 interface DirectoryOptions {
   readonly address: string;
@@ -76,7 +78,8 @@ export class DirectoryClient implements VersionedClient {
   async create(key: string, content: readonly Uint8Array[], options: WriteOptions = {}): Promise<void> {
     const { clock, random } = this.options;
     await this.held.checkMounted();
-    await (this.#cleaned ??= this.#removeTemporary('').catch(ignoreFailure));
+    this.#cleaned ??= this.#removeTemporary('').catch(ignoreFailure);
+await this.#cleaned;
     const stem = checksum(Buffer.from(key)).toString('hex');
     for (let attempt = 1; ; attempt++) {
       const temporary = `${TEMPORARY}/${stem}-${Buffer.from(random.bytes(8)).toString('hex')}`;

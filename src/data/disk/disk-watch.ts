@@ -153,10 +153,13 @@ export class DiskWatch implements SetMember {
   check(now = false): Promise<void> {
     if (this.#closed) return Promise.resolve();
     if (now && this.#checking)
-      return (this.#checkingAgain ??= this.#checking.then(() => {
+      {
+this.#checkingAgain ??= this.#checking.then(() => {
         this.#checkingAgain = undefined;
         return this.check(true);
-      }));
+      });
+return this.#checkingAgain;
+}
     if (this.#disk) this.#noteFailures(this.#disk);
     if (!this.#disk && !now && this.#host.clock.monotonicMs() < this.#retryAtMs) return Promise.resolve();
     if (this.#disk?.remote && !now && this.#host.clock.monotonicMs() - this.#probedMs < STORE_PROBE_INTERVAL_MS) return Promise.resolve();
@@ -237,7 +240,8 @@ export class DiskWatch implements SetMember {
     else if (opening && isStoreAddress(this.directory)) this.#retryAtMs = nowMs + STORE_RETRY_MS;
     else {
       const maxMs = error.code === 'ETIMEDOUT' ? LATE_RETRY_MS_MAX : DISK_RETRY_MS_MAX;
-      this.#retryAtMs = nowMs + backoffMs({ firstMs: DISK_PROBE_INTERVAL_MS, maxMs }, ++this.#failuresInRow);
+      this.#failuresInRow++;
+this.#retryAtMs = nowMs + backoffMs({ firstMs: DISK_PROBE_INTERVAL_MS, maxMs }, this.#failuresInRow);
     }
   }
 

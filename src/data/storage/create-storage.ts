@@ -148,7 +148,8 @@ class BlobStorage implements Storage {
   }
 
   readonly #ended = (): void => {
-    if (--this.#running === 0) this.#idle?.();
+    this.#running--;
+if (this.#running === 0) this.#idle?.();
   };
 
   store(data: Uint8Array, streamed = false, profile = this.profileOf(0)): Promise<StoredBlob> {

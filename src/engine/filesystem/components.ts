@@ -90,7 +90,8 @@ export function createComponents(options: NamespaceOptions, { stopped, checkWrit
   const lockedFiles = new LockedFiles({ metadataStore, activeInodes, writeBack, committer, reader, clock, onInvalidate });
   const files = new Files({ index, clock, activeInodes, writeBack, committer, reader, lockedFiles, now: () => fileClock.now(), settings });
   const directories = new Directories(metadataStore, activeInodes, fileClock);
-  const [xattrs, activity] = [new Xattrs(metadataStore, activeInodes, fileClock), new Activity(clock)];
+  const xattrs = new Xattrs(metadataStore, activeInodes, fileClock);
+const activity = new Activity(clock);
   const { beforeFeature = (): Promise<void> => Promise.resolve() } = options;
   const parts = { activeInodes, activity, writeBack, packer, fetcher, pins, directories, xattrs, uploadMemoryBytes: budget.bytesMax };
   const outbox: PoolOutbox = new PoolOutbox({ ...common, activeInodes, stopped, nodesKnow: options.nodesKnow, objects: () => objects });

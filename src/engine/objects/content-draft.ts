@@ -85,7 +85,8 @@ export class ContentDraft implements OwnDraft {
   async write(data: Uint8Array): Promise<void> {
     assert(this.size + data.length <= this.#expectedBytes, 'a draft gets no more bytes than were announced');
     for (let at = 0; at < data.length;) {
-      const buffer = (this.#buffer ??= this.#newBuffer());
+      this.#buffer ??= this.#newBuffer();
+const buffer = this.#buffer;
       const bytes = Math.min(data.length - at, buffer.length - this.#filled);
       buffer.set(data.subarray(at, at + bytes), this.#filled);
       at += bytes;
@@ -100,7 +101,10 @@ export class ContentDraft implements OwnDraft {
     await this.#stored();
     const offset = this.size;
     this.size += data.length;
-    if (isLast && data.length < this.#options.storage.smallBytesMax) [this.#buffer, this.#filled] = [Buffer.from(data), data.length];
+    if (isLast && data.length < this.#options.storage.smallBytesMax) {
+this.#buffer = Buffer.from(data);
+this.#filled = data.length;
+}
     else this.#storing = this.#store(data, offset);
     await this.#stored();
   }
@@ -325,8 +329,12 @@ export class ContentDraft implements OwnDraft {
     this.onClose?.();
     this.onClose = undefined;
     await this.#storing;
-    const [active, buffer, pooled] = [this.#active, this.#buffer, this.#pooled];
-    [this.#active, this.#buffer, this.#pooled] = [undefined, undefined, false];
+    const active = this.#active;
+const buffer = this.#buffer;
+const pooled = this.#pooled;
+    this.#active = undefined;
+this.#buffer = undefined;
+this.#pooled = false;
     if (pooled && buffer !== undefined) buffers.give(buffer);
     if (pooled) buffers.leave();
     if (active === undefined) return;

@@ -135,7 +135,8 @@ export function ownerIn({ files }: Bucket, sender: Owner): Owner {
 
 /** Returns the owner that a new file with this key would get. */
 export async function ownerOfKey(tree: TreeReader, bucket: Bucket, key: string, sender: Owner): Promise<Owner> {
-  const [owner, above] = [ownerIn(bucket, sender), await nearestDirectory(tree, bucket.directory, key)];
+  const owner = ownerIn(bucket, sender);
+const above = await nearestDirectory(tree, bucket.directory, key);
   return above !== undefined && (above.mode & S_ISGID) !== 0 ? { ...owner, gid: above.gid } : owner;
 }
 

@@ -80,7 +80,8 @@ export class KeyMover {
 
   async #runRound(): Promise<void> {
     const { metadataStore, clock, stopped } = this.#options;
-    const [freed, triesAll] = [[...this.#freed.values()], this.#triesAll];
+    const freed = [...this.#freed.values()];
+const triesAll = this.#triesAll;
     this.#freed.clear();
     this.#triesAll = false;
     const buckets = new Map<Ino, Bucket>();
@@ -112,7 +113,8 @@ export class KeyMover {
         .catch((thrown: unknown) => {
           if (!REFUSALS.has(asOperatingError(thrown).code)) throw thrown;
         });
-      if (++tried % CHANGE_STEP_ROWS === 0) await changes.settled();
+      tried++;
+if (tried % CHANGE_STEP_ROWS === 0) await changes.settled();
     }
     if (tried > 0) await changes.settled();
   }

@@ -320,7 +320,8 @@ export class KeyTree {
   /** Moves a key from its path back into `.s3-keys`, if its file is `ino`. Returns whether it did. */
   async moveFromPath(at: KeyChange, ino: Ino): Promise<boolean> {
     const { change, bucket, key } = at;
-    const [found, path] = [await findAtPath(change, bucket.directory, key), await walk(change, bucket.directory, escapedPathOf(key))];
+    const found = await findAtPath(change, bucket.directory, key);
+const path = await walk(change, bucket.directory, escapedPathOf(key));
     if (found?.row.ino !== ino || found.row.links > 1 || path.entry !== undefined) return false;
     change.skipVersioning();
     change.reports?.only();

@@ -72,7 +72,8 @@ export class ObjectChanges implements ObjectChangeFeed {
    * @throws ObjectError KeyMoved, KeyMoving
    */
   checkKey(given: Bucket, key: string, change?: MetadataTransaction): Bucket {
-    const [bucket, { splitBuckets }] = [this.checkBucket(given), this.#options.metadataStore];
+    const bucket = this.checkBucket(given);
+const { splitBuckets } = this.#options.metadataStore;
     if (splitBuckets.layoutOf(bucket.directory) === undefined) return bucket;
     splitBuckets.check(bucket.directory, spanOfKey(key), change === undefined ? 'read' : 'change');
     if (change !== undefined) exemptFromLocks(change, 'own-key');

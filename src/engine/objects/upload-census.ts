@@ -59,7 +59,8 @@ export class UploadCensus {
 
   totals(): Promise<Totals> {
     if (this.#totals !== undefined && (!this.#isOutdated || this.options.clock.monotonicMs() < this.#reusedUntilMs)) return this.#totals;
-    [this.#isOutdated, this.#reusedUntilMs] = [false, Infinity];
+    this.#isOutdated = false;
+this.#reusedUntilMs = Infinity;
     this.#totals = this.#count().catch((error: unknown) => {
       this.#totals = undefined;
       throw error;

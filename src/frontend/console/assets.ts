@@ -64,7 +64,8 @@ export class Assets {
     const linked = '<link rel="stylesheet" href="/assets/app.css"><script type="module" src="/assets/app.js"></script>';
     byPath.set('/', await page(linked, "script-src 'self'; style-src 'self'; img-src 'self' data:; media-src 'self'"));
     // esbuild escapes the closing tags in both.
-    const [script, style] = [files.get('sign-in.js') ?? '', files.get('sign-in.css') ?? ''];
+    const script = files.get('sign-in.js') ?? '';
+const style = files.get('sign-in.css') ?? '';
     const inlined = `<style>${style}</style><script type="module">${script}</script>`;
     return new Assets(byPath, await page(inlined, `script-src ${hashSource(script)}; style-src ${hashSource(style)}; img-src data:`));
   }

@@ -39,7 +39,8 @@ export class Sessions {
   ) {}
 
   createLink(user: LocalUser): { secret: string; expiresSeconds: number } {
-    const [secret, expiresSeconds] = [newSecret(this.random), this.#now + LINK_SECONDS];
+    const secret = newSecret(this.random);
+const expiresSeconds = this.#now + LINK_SECONDS;
     const [oldest = ''] = this.#links.keys();
     if (this.#links.size >= LINKS_MAX) this.#links.delete(oldest);
     this.#links.set(digestOf(secret), { user, expiresSeconds });
@@ -67,7 +68,8 @@ export class Sessions {
 
   /** Starts the session of a person whom a provider has identified. @throws OperatingError EACCES, E2BIG, EAGAIN */
   signInPerson(provider: Provider, claims: Claims): OpenSession {
-    const [user, { shownName }] = [userOf(this.accounts, provider, claims), personOf(provider, claims)];
+    const user = userOf(this.accounts, provider, claims);
+const { shownName } = personOf(provider, claims);
     const isOperator = isAdministrator(provider, claims);
     if (!isOperator && !hasRights(this.accounts, user))
       refuse('EACCES', `the provider gives ${shownName} no group and no policy of this pool`, 'Ask the operator for access.');
@@ -126,8 +128,9 @@ export class Sessions {
       throw new OperatingError('EAGAIN', 'too many users are signed in', { hint: 'Try again later.' });
     const secrets = { cookie: newSecret(this.random), token: newSecret(this.random), ticket: newSecret(this.random) };
     const role = operator === undefined ? 'user' : 'operator';
-    const session: OpenSession = {
-      id: ++this.#lastId,
+    this.#lastId++;
+const session: OpenSession = {
+      id: this.#lastId,
       role,
       keyId,
       keyDigest: this.#digestOfKey(keyId),

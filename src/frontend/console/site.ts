@@ -114,7 +114,8 @@ export class ConsoleSite implements Site {
     if (route === undefined) return errorResponse(404, { code: 'ENOENT', message: 'the console has no such route' });
     if (route.access !== session.role)
       return refuse(request, 403, `only ${route.access === 'user' ? 'an S3 user' : 'the operator'} may do this`);
-    const [actor, partition] = [actorOf(session, request), partitionOf(query)];
+    const actor = actorOf(session, request);
+const partition = partitionOf(query);
     const { delegate } = this.options.backend;
     if (route.ofPartition !== true || partition === 0 || delegate === undefined)
       return this.#respond(route, request, { session, actor, query });
@@ -123,7 +124,8 @@ export class ConsoleSite implements Site {
   }
 
   async #answerDelegated(request: SiteRequest, path: string, query: Query): Promise<S3Response> {
-    const [route, sender] = [this.#routeOf(request, path), request.headers.get(DELEGATED_HEADER)];
+    const route = this.#routeOf(request, path);
+const sender = request.headers.get(DELEGATED_HEADER);
     if (route?.ofPartition !== true || sender === undefined) return refuse(request, 403, 'only partition 0 serves the console');
     const { id, actor } = JSON.parse(decodeURIComponent(sender)) as { id: number; actor: Actor };
     const session: Session = { id, role: 'operator', keyId: undefined };

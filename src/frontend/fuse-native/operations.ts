@@ -120,7 +120,8 @@ export class NameOperations {
 
   async rename(from: string, to: string): Promise<void> {
     const { namespace, paths, files, caller } = this.context;
-    const [source, target] = [await paths.place(from), await paths.newPlace(to)];
+    const source = await paths.place(from);
+const target = await paths.newPlace(to);
     if (paths.hides(source, target) && files.isOpen(await paths.ino(from))) {
       await paths.hide(source, target);
       return;

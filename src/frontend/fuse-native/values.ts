@@ -97,7 +97,9 @@ export function statfsNumbers(status?: FileSystemStatus): Uint32Array {
   const bytes = status.blockBytes * scale;
   const files = Math.min(status.files, HALF - 1);
   const filesFree = Math.min(status.filesFree, HALF - 1);
-  const [blocks, free, available] = [inBlocks(status.blocks), inBlocks(status.blocksFree), inBlocks(status.blocksAvailable)];
+  const blocks = inBlocks(status.blocks);
+const free = inBlocks(status.blocksFree);
+const available = inBlocks(status.blocksAvailable);
   numbers.set([bytes, bytes, blocks, free, available, files, filesFree, filesFree, 0, 0, NAME_BYTES_MAX]);
   return numbers;
 }

@@ -368,7 +368,8 @@ export class FuseFrontEnd {
   }
 
   #count({ brief }: Request, change: 1 | -1): void {
-    const underWay = (this.#underWay += change);
+    this.#underWay += change;
+const underWay = this.#underWay;
     if (brief) this.#brief += change;
     this.#channel.awaitsBrief = underWay > 0 && underWay <= BRIEF_REQUESTS_MAX && this.#brief === underWay;
   }

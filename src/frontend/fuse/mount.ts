@@ -172,7 +172,8 @@ export class FuseMount implements Mount {
       },
       onGone: () => this.#ended.resolve(),
     });
-    const clock = (this.#clock = options.clock ?? systemClock);
+    const clock = options.clock ?? systemClock;
+this.#clock = clock;
     const { control, objectChanges, log = () => undefined } = options;
     this.#outdated =
       objectChanges &&
@@ -293,7 +294,8 @@ export class FuseMount implements Mount {
    * @param restore runs before any request is served
    */
   async requestResend(restore: MountOptions['restore']): Promise<void> {
-    const retrieval = (this.#retrieval = new Retrieval((message) => this.#channel.notify(message), this.#clock));
+    const retrieval = new Retrieval((message) => this.#channel.notify(message), this.#clock);
+this.#retrieval = retrieval;
     this.#channel.pause();
     // Without the resend, some programs would wait forever.
     for (let left = RESENDS_MAX; left > 0 && (await this.#notifications.send(encodeResend())) === EAGAIN; left--)

@@ -167,7 +167,9 @@ export type Preamble =
 /** @throws DecodeError */
 export function decodePreamble(bytes: Buffer): Preamble {
   const reader = new ByteReader(bytes);
-  const [kind, compression, reserved] = [reader.u8(), reader.u8(), reader.u16()];
+  const kind = reader.u8();
+const compression = reader.u8();
+const reserved = reader.u16();
   if (reserved !== 0) throw new DecodeError('reserved bytes are not zero');
   if (kind === TRAILER) return { kind: 'trailer', chunks: reader.u32(), rows: reader.u64() };
   if (kind !== CHUNK || compression > ZLIB) throw new DecodeError(`a chunk has the unknown kind ${kind}/${compression}`);
@@ -195,7 +197,8 @@ export function decodeChunk(chunk: Extract<Preamble, { kind: 'chunk' }>, stored:
   const rows: Row[] = [];
   let before = last;
   for (let i = 0; i < chunk.rows; i++) {
-    const [key, value] = [reader.sized(), reader.sized()];
+    const key = reader.sized();
+const value = reader.sized();
     if (key.length === 0 || key.length > INDEX_KEY_BYTES_MAX) throw new DecodeError(`a key has an invalid length (${key.length} bytes)`);
     if (before !== undefined && compareKeys(before, key) >= 0) throw new DecodeError('the keys are not in ascending order');
     before = key;

@@ -59,7 +59,8 @@ export async function* exportPages(
   const parts = cipher === undefined ? undefined : new PartCipher(cipher, header);
   yield header;
   let chained: Buffer = Buffer.alloc(CHECKSUM_BYTES);
-  let [chunks, count] = [0, 0];
+  let chunks = 0;
+let count = 0;
   for await (const rows of chunksOf(source)) {
     const chunk = encodeChunk(rows, true, parts);
     chained = chain(chained, chunk.checksum);
@@ -157,7 +158,8 @@ export class ExportReader {
     const { pieces, parts } = this;
     const sealBytes = parts === undefined ? 0 : MESSAGE_OVERHEAD_BYTES;
     let chained: Buffer = Buffer.alloc(CHECKSUM_BYTES);
-    let [chunks, count] = [0, 0];
+    let chunks = 0;
+let count = 0;
     let last: Buffer | undefined;
     try {
       for (;;) {

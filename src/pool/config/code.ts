@@ -55,7 +55,8 @@ export function checkCode(code: Code, zones: readonly (string | undefined)[]): v
 export function describeZoneLoss({ m }: Code, zones: readonly (string | undefined)[]): string {
   const sizes = new Map<string | number, number>();
   for (const [index, zone = index] of zones.entries()) sizes.set(zone, (sizes.get(zone) ?? 0) + 1);
-  let [lost, shards] = [0, 0];
+  let lost = 0;
+let shards = 0;
   for (const size of [...sizes.values()].sort((a, b) => b - a)) {
     shards += Math.min(size, Math.max(m, 1));
     if (shards <= m) lost++;

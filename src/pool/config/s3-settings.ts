@@ -115,7 +115,8 @@ async function readPem(file: string): Promise<Buffer> {
 /** @throws OperatingError if the certificate or its key cannot be read, or if they do not belong together */
 export async function checkCertificate({ tls }: Listening): Promise<void> {
   if (tls === undefined) return;
-  const [cert, key] = [await readPem(tls.cert), await readPem(tls.key)];
+  const cert = await readPem(tls.cert);
+const key = await readPem(tls.key);
   const { createSecureContext } = await import('node:tls');
   try {
     createSecureContext({ cert, key });

@@ -46,7 +46,8 @@ export class DedupStarter {
   async #round(): Promise<void> {
     const { index, namespace, storage, jobs, settings, clock } = this.options;
     const { activity, dedup } = namespace;
-    const [nowMs, events] = [clock.monotonicMs(), activity.requests + index.headPosition];
+    const nowMs = clock.monotonicMs();
+const events = activity.requests + index.headPosition;
     const isIdle = events === this.#events && activity.inFlight === 0;
     this.#events = events;
     if (jobs.isActive('dedup')) {

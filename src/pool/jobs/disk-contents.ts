@@ -73,7 +73,8 @@ export class DiskContents {
   }
 
   get isOutdated(): boolean {
-    const counted = (this.#countedMoves ??= this.#lastMoves());
+    this.#countedMoves ??= this.#lastMoves();
+const counted = this.#countedMoves;
     return (this.#known === undefined && this.#counting !== undefined) || this.#lastMoves().some((run, at) => run !== counted[at]);
   }
 
@@ -100,7 +101,8 @@ export class DiskContents {
   /** Continues with the count of an earlier leader. */
   resume(known: CountedContents): void {
     const freshSeconds = (known.countedAt - known.beganAt) / DISK_CONTENTS_SHARE - Math.abs(this.#clock.now().seconds - known.countedAt);
-    [this.#known, this.#freshUntilMs] = [known, this.#clock.monotonicMs() + 1000 * freshSeconds];
+    this.#known = known;
+this.#freshUntilMs = this.#clock.monotonicMs() + 1000 * freshSeconds;
   }
 
   /** Never rejects. */
@@ -108,7 +110,8 @@ export class DiskContents {
     const startMs = this.#clock.monotonicMs();
     const beganAt = this.#clock.now().seconds;
     const offlineDisks = new Set(this.#disks.members().flatMap(({ member, disk }) => (disk === undefined ? [member.number] : [])));
-    const [moves, tally] = [this.#lastMoves(), this.#newTally()];
+    const moves = this.#lastMoves();
+const tally = this.#newTally();
     const step = (): void => {
       if (this.#stopped) throw new Stopped();
     };
@@ -126,7 +129,8 @@ export class DiskContents {
     }
     const nowMs = this.#clock.monotonicMs();
     this.#placed.length = 1;
-    [this.#countedMoves, this.#restsUntilMs] = [moves, 2 * nowMs - startMs];
+    this.#countedMoves = moves;
+this.#restsUntilMs = 2 * nowMs - startMs;
     this.#freshUntilMs = nowMs + Math.max(DISK_CONTENTS_AGE_MS, (nowMs - startMs) / DISK_CONTENTS_SHARE);
   }
 

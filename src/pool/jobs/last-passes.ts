@@ -37,7 +37,7 @@ const passesSchema = v.object({
   contents: v.fallback(
     v.optional(
       v.object({
-        ...{ damagedRows: count, beganAt: count, countedAt: count, offlineDisks: diskSet },
+        damagedRows: count, beganAt: count, countedAt: count, offlineDisks: diskSet,
         disks: byDisk(v.object({ shards: count, bytes: count, classBytes: v.optional(v.record(v.string(), count)) })),
         codes: v.array(
           v.object({ storageClass: count, m: count, lacking: count, isBorrowed: flag, bytes: count, disks: diskSet, zoneShards: count }),

@@ -29,7 +29,8 @@ export interface ScrubScheduleOptions {
 
 export function scrubSchedule({ jobs, clock, settings }: ScrubScheduleOptions): TaskSpec {
   const step = async (): Promise<void> => {
-    const [{ scrubIntervalMs }, { seconds }] = [settings(), clock.now()];
+    const { scrubIntervalMs } = settings();
+const { seconds } = clock.now();
     if (scrubIntervalMs === 0 || jobs.isActive('scrub')) return;
     if (nextScrub(jobs.history('scrub'), scrubIntervalMs / 1000, seconds) > seconds) return;
     const deadline: Deadline = { from: seconds, at: seconds + scrubIntervalMs / 1000 };

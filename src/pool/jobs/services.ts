@@ -127,7 +127,8 @@ export class Services {
   constructor(options: ServicesOptions) {
     const { diskSet, namespace, jobs } = options;
     this.#options = options;
-    const tasks = (this.#tasks = namespace.tasks.group(options));
+    const tasks = namespace.tasks.group(options);
+this.#tasks = tasks;
     this.#strandedPossible = options.strandedPossible;
     this.#sweepWanted = options.strandedPossible;
     this.#membership = diskSet.membership;

@@ -106,7 +106,8 @@ export class LifecycleService {
 
   /** Completes the passes that are due. */
   async round(): Promise<void> {
-    const [{ clock, uploadExpiryDays }, { activity }] = [this.#options, this.#options.namespace];
+    const { clock, uploadExpiryDays } = this.#options;
+const { activity } = this.#options.namespace;
     let names = await this.#withWork(toMs(clock.now()) - uploadExpiryDays() * DAY_MS).catch((thrown: unknown) => {
       this.task.fail(thrown);
       return this.#withRules();
@@ -161,7 +162,9 @@ export class LifecycleService {
 
   async #step(bucket: Bucket, dryRun: DryRun, cursor: LifecycleStep['next']): Promise<LifecycleStep> {
     const { store, clock, record } = this.#options;
-    const [nowMs, doubt, { startMs }] = [dryRun?.atMs ?? toMs(clock.now()), this.#clockWatch.doubt(), this.#clockWatch];
+    const nowMs = dryRun?.atMs ?? toMs(clock.now());
+const doubt = this.#clockWatch.doubt();
+const { startMs } = this.#clockWatch;
     if (doubt !== undefined && dryRun === undefined) throw doubt;
     const pass = { nowMs, startMs, uploadExpiryDays: this.#options.uploadExpiryDays(), dryRun };
     const step = await (await loadRules()).applyRules(store, bucket, pass, cursor);

@@ -208,7 +208,8 @@ export class MembershipChanger {
   placeIndex(group: string): Promise<void> {
     return this.exclusively(async () => {
       await this.#settle();
-      const [chooses, shared] = [this.#chooser(group), await this.#options.sharedDevices()];
+      const chooses = this.#chooser(group);
+const shared = await this.#options.sharedDevices();
       if (chooses !== undefined) checkPlacement(this.membership, { group, chooses, shared, isIn: (number) => this.#canVote(number) });
       await storeIndexGroup(this.#options.index, group);
       await this.#settle().finally(() => this.#task.wake(0));

@@ -48,7 +48,8 @@ export function splitZones(given: readonly string[], disks: readonly string[]): 
   return given.map((text) => {
     const at = text.lastIndexOf('=');
     if (at < 0) throw new OperatingError('EINVAL', `"${text}" is not a valid zone assignment`, { hint: 'Give DIR=LABEL.' });
-    const [place, label] = [resolvePlace(text.slice(0, at)), text.slice(at + 1)];
+    const place = resolvePlace(text.slice(0, at));
+const label = text.slice(at + 1);
     checkZone(label);
     return { place, label };
   });

@@ -117,7 +117,8 @@ export async function previewPool(options: CreateOptions, groups: readonly strin
     ...fileSystemWarnings(disks),
     ...(await sharedDeviceWarnings(disks.map((disk, index) => ({ ...disk, zone: zoneOf[index] })))),
   ];
-  const [forecast, chosen] = [new Forecast(measured), [{ ...code, group: '' }]];
+  const forecast = new Forecast(measured);
+const chosen = [{ ...code, group: '' }];
   try {
     checkCode(code, zoneOf);
     planVoters(code, zoneOf, options.witnesses.length, stores);

@@ -57,7 +57,7 @@ function environmentFor(more: HelperOptions['environment']): Record<string, stri
 
 function asTransientService(words: readonly string[], environment: Record<string, string>, timeoutMs: number): string[] {
   return [
-    ...['systemd-run', '--quiet', '--pipe', '--wait', '--collect', '--description=Helper of an Ostraka pool'],
+    'systemd-run', '--quiet', '--pipe', '--wait', '--collect', '--description=Helper of an Ostraka pool',
     // A mail server may deliver in the background after sendmail has exited.
     ...[`RuntimeMaxSec=${timeoutMs}ms`, 'KillSignal=SIGKILL', 'KillMode=process'].map((setting) => `--property=${setting}`),
     ...Object.entries(environment).map(([name, value]) => `--setenv=${name}=${value}`),
@@ -105,7 +105,8 @@ export async function runHelper(
   const stopping = new OperatingError('ECANCELED', 'the daemon is stopping');
   if (signal.aborted) throw stopping;
   const child = spawnWithInput(args, env, input);
-  let [output, errors] = ['', ''];
+  let output = '';
+let errors = '';
   child.stdout?.setEncoding('utf8').on('data', (text: string) => (output = (output + text).slice(0, OUTPUT_CHARACTERS_MAX)));
   child.stderr?.setEncoding('utf8').on('data', (text: string) => (errors = (errors + text).slice(-ERRORS_CHARACTERS_MAX)));
   const cancels: Cancel[] = [];

@@ -82,7 +82,8 @@ function lastBytes(path: string, size: number): Buffer {
 /** Rotates the log file if standard error goes to it. It is copied and truncated, not renamed, because the keeper has it open too. */
 function rotateIfLarge(path: string): void {
   try {
-    const [written, found] = [fstatSync(2), statSync(path)];
+    const written = fstatSync(2);
+const found = statSync(path);
     if (written.dev !== found.dev || written.ino !== found.ino || found.size <= LOG_BYTES_MAX) return;
     rmSync(`${path}.1`, { force: true });
     writeFileSync(`${path}.1`, lastBytes(path, found.size), { mode: 0o600, flag: 'wx' });

@@ -115,7 +115,8 @@ export class ServerRunner<Settings extends Listening, Server extends RunningServ
         return;
       }
       await this.#close();
-      [this.#settings, this.#server] = [settings, next];
+      this.#settings = settings;
+this.#server = next;
       if (this.#started) log('info', next === undefined ? `${name} is disabled` : `${name} is served at ${next.url}`);
     });
   }
@@ -135,7 +136,8 @@ export class ServerRunner<Settings extends Listening, Server extends RunningServ
     try {
       return await this.#listen(settings);
     } catch (error) {
-      const [port, samePort] = [String(settings.port), settings.port === this.#settings?.port];
+      const port = String(settings.port);
+const samePort = settings.port === this.#settings?.port;
       if (!isErrno(error, 'EADDRINUSE') || !(samePort || this.#server?.url.endsWith(`:${port}`) === true)) throw error;
     }
     await this.#close();
@@ -175,6 +177,7 @@ export class ServerRunner<Settings extends Listening, Server extends RunningServ
   async #close(): Promise<void> {
     this.#cancelRetry?.();
     await this.#server?.close();
-    [this.#server, this.#failure] = [undefined, undefined];
+    this.#server = undefined;
+this.#failure = undefined;
   }
 }

@@ -69,14 +69,15 @@ export class PoolSecrets implements StoredSecrets {
   /** Begins to repair the shares, and to seal what earlier releases stored. The pool must be writable. */
   start(tasks: Supervisor): void {
     let rounds = 0;
-    const task = (this.#task = tasks.add({
+    const task = tasks.add({
       name: 'secrets',
       what: 'the protection of secrets',
       effect: 'writes',
       everyMs: SECRETS_POLL_MS,
       step: () => this.#round(rounds++ === 0),
       undone: () => this.shares.failure,
-    }));
+    });
+this.#task = task;
     this.#options.diskSet.onChange((_number, disk) => {
       if (disk !== undefined && !task.stopped) void this.shares.spread();
     });

@@ -92,7 +92,8 @@ async function ofCluster(
 }
 
 async function search(start: Cursor, signal: AbortSignal): Promise<Found> {
-  let [from, hasGaps] = [start, false];
+  let from = start;
+let hasGaps = false;
   for (let pages = 1; ; pages++) {
     const page = await from();
     hasGaps ||= page.has_gaps;

@@ -30,9 +30,9 @@ const PORTS = { starttls: 587, tls: 465, none: 25 };
 type Choice<Options extends readonly { readonly value: string }[]> = Options[number]['value'];
 
 const NEW_RECEIVER = {
-  ...{ kind: 'smtp' as Choice<typeof KINDS>, level: 'warning' as Choice<typeof LEVELS>, address: '' },
-  ...{ url: '', format: '' as Choice<typeof FORMATS> },
-  ...{ host: '', port: '', security: 'starttls' as Choice<typeof SECURITIES>, user: '', password: '', from: '' },
+  kind: 'smtp' as Choice<typeof KINDS>, level: 'warning' as Choice<typeof LEVELS>, address: '',
+  url: '', format: '' as Choice<typeof FORMATS>,
+  host: '', port: '', security: 'starttls' as Choice<typeof SECURITIES>, user: '', password: '', from: '',
 };
 
 function requestOf({ kind, level, security, ...form }: typeof NEW_RECEIVER): ControlRequest<'alert-add'> {

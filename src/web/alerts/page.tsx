@@ -107,7 +107,7 @@ export function AlertsPage({ session }: PageProps) {
       ))}
       <Card flush>
         <Loaded load={load}>
-          {({ items }) => <Table label="Receivers" columns={COLUMNS} rows={items} rowKey={({ id }) => id} {...{ actions, empty }} />}
+          {({ items }) => <Table label="Receivers" columns={COLUMNS} rows={items} rowKey={({ id }) => id} actions={actions} empty={empty} />}
         </Loaded>
       </Card>
       {isAdding && <AddDialog onAdded={(id) => void test(id)} onClose={closeForm} />}

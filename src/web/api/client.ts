@@ -124,8 +124,10 @@ export async function visitProvider(provider: string): Promise<void> {
 
 /** Signs in with the provider's answer, and removes that from the address bar and the history. @throws ApiError */
 export async function returnFromProvider(): Promise<void> {
-  const [query, kept] = [location.search, new URLSearchParams(localStorage.getItem(FLOW_ITEM) ?? '')];
-  const [provider, flow] = [kept.get('provider'), kept.get('flow')];
+  const query = location.search;
+const kept = new URLSearchParams(localStorage.getItem(FLOW_ITEM) ?? '');
+  const provider = kept.get('provider');
+const flow = kept.get('flow');
   localStorage.removeItem(FLOW_ITEM);
   history.replaceState(null, '', `/${kept.get('hash') ?? ''}`);
   if (provider === null || flow === null) throw new ApiError('EACCES', 'This sign-in was not begun in this browser.', 403, 'Try again.');

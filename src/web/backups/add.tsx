@@ -35,9 +35,9 @@ const KEEP_OPTIONS = [
 ] as const;
 
 const NEW_BACKUP = {
-  ...{ name: '', kind: 'directory' as (typeof KINDS)[number]['value'], directory: '', ssh: '', path: '/', accounts: true },
-  ...{ endpoint: '', bucket: '', region: '', id: '', secret: '' },
-  ...{ every: '86400' as (typeof INTERVALS)[number]['value'], keep: 'year' as keyof typeof KEEPS },
+  name: '', kind: 'directory' as (typeof KINDS)[number]['value'], directory: '', ssh: '', path: '/', accounts: true,
+  endpoint: '', bucket: '', region: '', id: '', secret: '',
+  every: '86400' as (typeof INTERVALS)[number]['value'], keep: 'year' as keyof typeof KEEPS,
 };
 type Form = ReturnType<typeof useForm<typeof NEW_BACKUP>>;
 
@@ -54,7 +54,9 @@ function addressOf({ kind, directory, ssh, bucket, endpoint, region }: Form['for
 function requestOf(form: Form['form']): Request {
   const { name, kind, path, id, secret } = form;
   const credentials = kind === 's3' ? { accessKeyId: id.trim(), secretAccessKey: secret } : undefined;
-  const [every, keep, accounts] = [Number(form.every) || undefined, KEEPS[form.keep], form.accounts && kind !== 'ssh'];
+  const every = Number(form.every) || undefined;
+const keep = KEEPS[form.keep];
+const accounts = form.accounts && kind !== 'ssh';
   return {
     verb: 'backup-add',
     name: name.trim(),

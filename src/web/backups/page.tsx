@@ -85,7 +85,7 @@ function BackupList() {
         <Loaded load={status}>
           {({ backups }) =>
             backups ? (
-              <Table label="Backups" columns={BACKUP_COLUMNS} rows={backups} rowKey={({ name }) => name} {...{ actions, empty }} />
+              <Table label="Backups" columns={BACKUP_COLUMNS} rows={backups} rowKey={({ name }) => name} actions={actions} empty={empty} />
             ) : (
               <Empty icon="danger" title="The definitions of the backups cannot be read" />
             )

@@ -98,7 +98,7 @@ export function PointsPage({ name }: { readonly name: string }) {
               columns={columnsFor(status?.pool_id)}
               rows={all.slice(0, shown)}
               rowKey={({ point }) => point}
-              {...{ actions, empty }}
+              actions={actions} empty={empty}
             />
           )}
         </Loaded>

@@ -47,7 +47,9 @@ export async function clearQuota(holder: Holder): Promise<void> {
 }
 
 export function UsageBar({ quota, of }: { readonly quota: Quota; readonly of: 'bytes' | 'inodes' }) {
-  const [used, max, format] = [quota[`${of}_used`], quota[`${of}_limit`], of === 'bytes' ? formatBytes : formatCount];
+  const used = quota[`${of}_used`];
+const max = quota[`${of}_limit`];
+const format = of === 'bytes' ? formatBytes : formatCount;
   if (max === null) return <span>{format(used)}</span>;
   const share = used >= max ? 1 : used / max;
   return (
@@ -93,7 +95,8 @@ export function QuotaDialog({ holder, quota, children, onClose }: DialogProps) {
   const [bytes, setBytes] = useState(max === null ? '' : String(max / UNIT_BYTES[unit]));
   const [inodes, setInodes] = useState(String(quota?.inodes_limit ?? ''));
   const save = async () => {
-    const [owner, limits] = [ownerOf(holder), { bytes: limitOf(bytes, UNIT_BYTES[unit]), inodes: limitOf(inodes, 1) }];
+    const owner = ownerOf(holder);
+const limits = { bytes: limitOf(bytes, UNIT_BYTES[unit]), inodes: limitOf(inodes, 1) };
     if (owner === undefined) await control({ verb: 'quota-set', ...placeOf(holder), ...limits });
     else await control({ verb: 'quota-owner-set', ...owner, ...limits });
     toast('The quota is saved.');

@@ -115,7 +115,8 @@ const ETCD_COLUMNS: readonly Column<EtcdReport>[] = [
 ];
 
 function summaryOf({ nodes, partitions }: ClusterReport): string {
-  const [online, served] = [nodes.filter((node) => node.online).length, partitions.filter(({ ready }) => ready).length];
+  const online = nodes.filter((node) => node.online).length;
+const served = partitions.filter(({ ready }) => ready).length;
   const verb = (count: number) => (count === 1 ? 'is' : 'are');
   const ofNodes = `${online} of ${plural(nodes.length, 'node')} ${verb(online)} online`;
   return `${ofNodes}, and ${served} of ${plural(partitions.length, 'partition')} ${verb(served)} served.`;

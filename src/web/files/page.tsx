@@ -114,7 +114,7 @@ export function FilesPage({ session, route }: PageProps) {
       <UploadList />
       <Folder
         key={folderLink(view.path)}
-        {...{ source, view, top, round }}
+        source={source} view={view} top={top} round={round}
         snapshotSelector={<SnapshotSelector view={view} snapshots={snapshots.data ?? []} />}
         onGoTo={() => setDialog('path')}
       />

@@ -93,7 +93,8 @@ export const s3Source: FileSource = {
   isWholePool: false,
 
   async list({ path, deleted }, { prefix: filter, after }, signal) {
-    const [[name], prefix] = [path, prefixOf(path)];
+    const [name] = path;
+const prefix = prefixOf(path);
     if (name === undefined) return listBuckets(filter, signal);
     const kind = deleted ? { versions: '', 'key-marker': after } : { 'list-type': 2, 'continuation-token': after };
     const query = { ...kind, prefix: prefix + filter, delimiter: '/', 'max-keys': PAGE_ENTRIES, 'encoding-type': 'url' };

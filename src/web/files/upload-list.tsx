@@ -55,7 +55,9 @@ export function UploadList() {
   const all = useStore(uploads);
   if (all.length === 0) return null;
   const inState = (wanted: Upload['state']) => all.filter(({ state }) => state === wanted);
-  const [conflicts, failed, underWay] = [inState('conflict'), inState('failed'), all.filter(isUnderWay)];
+  const conflicts = inState('conflict');
+const failed = inState('failed');
+const underWay = all.filter(isUnderWay);
   const sum = (bytesOf: (upload: Upload) => number) => all.reduce((total, upload) => total + bytesOf(upload), 0);
   const actions = (
     <>

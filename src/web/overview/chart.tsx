@@ -97,7 +97,8 @@ export function Chart(props: ChartProps) {
   useLayoutEffect(() => {
     const element = frame.current;
     if (element === null) return undefined;
-    const chart = (plot.current = new uPlot(optionsFor(element, props, setHovered), data, element));
+    const chart = new uPlot(optionsFor(element, props, setHovered), data, element);
+plot.current = chart;
     const resizes = new ResizeObserver(() => {
       chart.setSize({ width: element.clientWidth, height: HEIGHT_PX });
     });

@@ -90,7 +90,10 @@ export function EventsPage() {
           ? control({ verb: 'events-all', after: history.next ?? {}, limit: PAGE_EVENTS })
           : control({ verb: 'events', after: history.items.at(-1)?.id ?? 0, limit: PAGE_EVENTS }));
         history = { ...page, items: [...history.items, ...page.items].slice(-EVENTS_MAX) };
-        if (page.items.length === 0 || signal.aborted) return (known.current = history);
+        if (page.items.length === 0 || signal.aborted) {
+known.current = history;
+return known.current;
+}
       }
     },
     [],

@@ -43,7 +43,8 @@ export function Traffic() {
       const { samples } = await control({ verb: 'traffic-history', after: known.current.at(-1)?.time });
       const last = known.current.at(-1)?.time ?? 0;
       const since = (samples.at(-1)?.time ?? last) - (SAMPLES_MAX * SAMPLE_MS) / 1000;
-      return (known.current = [...known.current, ...samples.filter(({ time }) => time > last)].filter(({ time }) => time > since));
+      known.current = [...known.current, ...samples.filter(({ time }) => time > last)].filter(({ time }) => time > since);
+return known.current;
     },
     [],
     SAMPLE_MS,

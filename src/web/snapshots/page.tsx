@@ -108,7 +108,7 @@ export function SnapshotsPage() {
               columns={columnsWith(sized.data)}
               rows={all.slice(0, shown)}
               rowKey={({ name }) => name}
-              {...{ actions, empty }}
+              actions={actions} empty={empty}
             />
           )}
         </Loaded>

@@ -18,7 +18,8 @@ export function Dialog({ title, wide = false, onClose, children, footer }: Dialo
   const element = useRef<HTMLDialogElement>(null);
   const id = useId();
   useLayoutEffect(() => {
-    const [dialog, opener] = [element.current, document.activeElement];
+    const dialog = element.current;
+const opener = document.activeElement;
     dialog?.showModal();
     dialog?.querySelector<HTMLElement>('form :is(input, select, textarea):enabled')?.focus();
     return () => {
@@ -113,7 +114,8 @@ let lastId = 0;
 export function confirm(question: Question): Promise<boolean> {
   openQuestion.value?.answer(false);
   return new Promise((resolve) => {
-    const id = ++lastId;
+    lastId++;
+const id = lastId;
     const answer = (confirmed: boolean) => {
       if (openQuestion.value?.id === id) openQuestion.set(undefined);
       resolve(confirmed);

@@ -71,7 +71,7 @@ export function TextField(props: TextFieldProps) {
   return wrap(
     <input
       {...attributes}
-      {...{ value, placeholder, min, max, autocomplete }}
+      value={value} placeholder={placeholder} min={min} max={max} autocomplete={autocomplete}
       type={type}
       class={props.mono === true ? 'input mono' : 'input'}
       spellcheck={false}
@@ -89,7 +89,7 @@ export function TextArea(props: TextProps & { readonly rows?: number }) {
   return wrap(
     <textarea
       {...attributes}
-      {...{ value, placeholder, rows }}
+      value={value} placeholder={placeholder} rows={rows}
       class={props.mono === true ? 'input mono' : 'input'}
       spellcheck={false}
       onInput={(event) => {

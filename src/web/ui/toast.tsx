@@ -19,7 +19,8 @@ function dismiss(id: number): void {
 }
 
 export function toast(message: string, tone: Tone = 'good'): void {
-  const id = ++lastId;
+  lastId++;
+const id = lastId;
   toasts.set([...toasts.value, { id, message, tone }].slice(-TOASTS_MAX));
   if (tone !== 'danger')
     after(TOAST_MS, () => {

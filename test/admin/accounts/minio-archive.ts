@@ -8,7 +8,7 @@ export const policy = (Effect: string, Action: string[], Condition?: object): ob
 });
 const user = { secretKey: 'secret-8', status: 'enabled' };
 export const account = (parent: string, claims: object = {}): object => ({
-  ...{ parent, secretKey: 'secret-9', status: 'on', groups: null, sessionPolicy: null, expiration: '1970-01-01T00:00:00Z' },
+  parent, secretKey: 'secret-9', status: 'on', groups: null, sessionPolicy: null, expiration: '1970-01-01T00:00:00Z',
   claims: { 'sa-policy': 'inherited-policy', ...claims },
 });
 const embedded = (document: object): object => ({

@@ -118,7 +118,8 @@ t.test('an archive that lies about its files, or has too much in them, is refuse
 });
 
 t.test('the policy of a key survives a rotation, a restart and a copy to another pool', async (t) => {
-  const [from, to] = [await open(t), await open(t)];
+  const from = await open(t);
+const to = await open(t);
   await from.load();
   const { access_key: keyId } = await askHost(from.host, { verb: 'key-rotate', id: 'reader', graceSeconds: 0 });
   const exported = exportAccounts(from.accounts);

@@ -152,7 +152,8 @@ t.test('concurrent requests keep every change, and leave no dangling reference',
 
 t.test('the limits are enforced, and long lists come in pages', async (t) => {
   const { ask, refuses, accounts } = await populated(t);
-  const [users, names] = [numbered('u', 101), numbered('n', 10)];
+  const users = numbered('u', 101);
+const names = numbered('n', 10);
   await accounts.edit((edit) => {
     for (const name of users) edit.putUser({ name, ...creator, policies: [], groups: [], disabled: false });
     for (const name of names) edit.putGroup({ name, policies: [edit.putPolicy({ name, document }).name] });

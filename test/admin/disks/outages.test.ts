@@ -34,7 +34,8 @@ async function healed(pool: Pool): Promise<void> {
 t.test('a disk stays offline until it is brought online', async (t) => {
   const rig = await PoolRig.create(t, 3);
   const path = must(rig.disks()[0], 'a disk');
-  const [before, meanwhile] = [randomBytes(2 * MiB), randomBytes(2 * MiB)];
+  const before = randomBytes(2 * MiB);
+const meanwhile = randomBytes(2 * MiB);
   let pool = await rig.open();
   await writeFile(pool, 'before', before);
   t.not((await openBelow(path)).length, 0);

@@ -2,11 +2,12 @@
 import t from 'tap';
 import { examine, type Evidence } from '../../../src/admin/doctor/examine.js';
 
-const [DAY, NOW] = [86_400, 2e9];
+const DAY = 86_400;
+const NOW = 2e9;
 const schedule = { hourly: 24, daily: 30, weekly: 0, monthly: 0, yearly: 0 };
 const backup = {
-  ...{ name: 'far', target: 'ssh://vault/tank/nas', path: '/', every_seconds: DAY, created_at: 0 },
-  ...{ last_good: { at: NOW - 60 }, last_failure: null, overdue: false, damage: null, risks: [] },
+  name: 'far', target: 'ssh://vault/tank/nas', path: '/', every_seconds: DAY, created_at: 0,
+  last_good: { at: NOW - 60 }, last_failure: null, overdue: false, damage: null, risks: [],
 };
 const survival = { known: true, on_one_device: false, zones_may_fail: null };
 const status = {
@@ -22,9 +23,9 @@ const status = {
 };
 const receiver = { id: 1, receiver: 'root', level: 'warning', error: null, delivered_at: NOW - DAY };
 const evidence = {
-  ...{ now: NOW, scrubs: [{ outcome: 'done', finishedAt: NOW - DAY }], scrubIntervalSeconds: 30 * DAY },
-  ...{ scheduled: [NOW - 20 * DAY, NOW - 60], receivers: [receiver], backupKeys: new Map() },
-  ...{ rebuildAfterSeconds: 3600, rebuildObstacles: new Map([[1, []]]) },
+  now: NOW, scrubs: [{ outcome: 'done', finishedAt: NOW - DAY }], scrubIntervalSeconds: 30 * DAY,
+  scheduled: [NOW - 20 * DAY, NOW - 60], receivers: [receiver], backupKeys: new Map(),
+  rebuildAfterSeconds: 3600, rebuildObstacles: new Map([[1, []]]),
 };
 
 const findings = (ofStatus: object, rest: object = {}) =>

@@ -53,7 +53,9 @@ t.test('GET status answers what status --json prints', async (t) => {
   const MOVING = /^(\w+_bytes|free_inodes|counted_at|level|log|front_end|(synced|replica)_position|rate_per_second|load|requests)$/;
   const steady = (status: unknown): unknown =>
     JSON.parse(JSON.stringify(status, (name, value: unknown) => (MOVING.test(name) ? typeof value : value)));
-  let before: unknown, printed: unknown, body: unknown;
+  let before: unknown;
+let printed: unknown;
+let body: unknown;
   // A conversion or an index backup may still be changing the status.
   await until(
     'the status is steady',

@@ -11,7 +11,8 @@ import { ApiRig } from './rig.js';
 
 const rig = await ApiRig.create(t);
 const token = await rig.token('automation', { scope: ['user-*', 'key-create', 'bucket-*'] });
-const [project, installed] = [rig.pool.scratch(), rig.pool.scratch('node_modules/ostraka')];
+const project = rig.pool.scratch();
+const installed = rig.pool.scratch('node_modules/ostraka');
 const document = join(project, 'openapi.json');
 
 // The package's sources are left out, because its types must not need them.

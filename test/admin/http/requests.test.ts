@@ -11,7 +11,7 @@ import { ApiRig, CONSOLE, EVERYTHING } from './rig.js';
 
 /** Each step has a thousand items. */
 const countDown = operation({
-  ...{ name: 'count-down', route: 'one', summary: 'Take steps', access: 'token' },
+  name: 'count-down', route: 'one', summary: 'Take steps', access: 'token',
   request: { left: v.number(), changes: v.boolean() },
   answer: v.object({ items: v.array(v.number()), left: v.number() }),
   changes: ({ changes }) => changes,
@@ -68,7 +68,8 @@ t.test('long work is completed in one request, within a bound', async (t) => {
 t.test('with the task header, long work is answered step by step', async (t) => {
   await client.call('bucket-create', { name: 'tree' });
   await client.call('snapshot-create', { name: 'first' });
-  const [task, lock] = [{ task: 'one' }, { legalHold: true }];
+  const task = { task: 'one' };
+const lock = { legalHold: true };
   const first = await client.call('lock-set', { path: '/', lock }, task);
   t.match(first, { changed: 1, cursor: [[1, 0]] });
   t.match(await client.call('lock-tree', { cursor: first.cursor, lock }, task), { changed: 1, cursor: { length: 0 } });
@@ -89,7 +90,8 @@ t.test('a change cannot hide in the audit line of other long work', async (t) =>
 t.test('failures from one address are delayed, also those of a valid token', async (t) => {
   const reader = await rig.token('limited', { readOnly: true });
   // The clock stands still, because the budget would otherwise refill as fast as a busy machine spends it.
-  const [running, nowMs] = [{ ...systemClock }, systemClock.monotonicMs()];
+  const running = { ...systemClock };
+const nowMs = systemClock.monotonicMs();
   t.teardown(() => void Object.assign(systemClock, running));
   Object.assign(systemClock, { monotonicMs: () => nowMs });
   for (const [address, secret] of Object.entries({ '192.0.2.1': 'wrong', '192.0.2.2': reader })) {

@@ -55,7 +55,7 @@ export class ApiRig {
     const { pool, table } = this;
     const folders = foldersOf(pool.env, ownUid());
     const daemon = new Daemon({
-      ...{ folders, table, definition: await readDefinition(folders, pool.name), mountOptions: parseMountOptions(['']) },
+      folders, table, definition: await readDefinition(folders, pool.name), mountOptions: parseMountOptions(['']),
       ...(mounted ? { mountpoint: pool.mountpoint } : { mountpoint: undefined, work: 'serve' }),
       log: () => undefined,
       progress: () => undefined,

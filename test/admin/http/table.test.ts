@@ -20,7 +20,7 @@ const greet = operation({
 });
 
 const expire = operation({
-  ...{ name: 'expire', summary: 'Let a token expire', route: 'one', access: 'token', changes: true },
+  name: 'expire', summary: 'Let a token expire', route: 'one', access: 'token', changes: true,
   request: { name: v.string() },
   answer: v.unknown(),
   run: ({ pool, clock }, { name }) =>
@@ -90,12 +90,11 @@ t.test('each operation is refused out of scope', async (t) => {
 t.test('* does not reach what names a path or a command, or controls access to the API', async (t) => {
   const token = await rig.token('star');
   const refused = [
-    ...['s3', 'clock-trust', 'console', 'console-login', 'restart', 'stop', 'disk-add', 'disk-preview', 'disk-replace', 'lost-put-back'],
-    ...['encryption-slots', 'encryption-change', 'token-create', 'token-delete', 'website', 'alert-add-all', 'alert-remove-all'],
-    ...['alert-add', 'alert-remove', 'console-password', 'server-start', 'server-store'],
-    ...['sso-add', 'sso-edit', 'sso-set', 'target-add', 'migrate-buckets', 'migrate-start'],
-    ...[
-      'backup-header',
+    's3', 'clock-trust', 'console', 'console-login', 'restart', 'stop', 'disk-add', 'disk-preview', 'disk-replace', 'lost-put-back',
+    'encryption-slots', 'encryption-change', 'token-create', 'token-delete', 'website', 'alert-add-all', 'alert-remove-all',
+    'alert-add', 'alert-remove', 'console-password', 'server-start', 'server-store',
+    'sso-add', 'sso-edit', 'sso-set', 'target-add', 'migrate-buckets', 'migrate-start',
+    'backup-header',
       'backup-add',
       'backup-change-key',
       'backup-forget',
@@ -104,7 +103,6 @@ t.test('* does not reach what names a path or a command, or controls access to t
       'receive',
       'backup-serve',
       'stream-exchange',
-    ],
   ];
   t.same((await refusing(token, 403)).sort(), refused.sort());
   const backups = await rig.token('backups', { scope: ['*', 'backup-header', 'backup-add', 'backup-restore'] });

@@ -96,7 +96,8 @@ async function targets(call: Call, bucket: string, url: string, credentials: Inp
 async function objects(call: Call): Promise<void> {
   const endpoint = (await call('s3', { settings: S3_SETTINGS }))?.endpoint;
   const { access_key: accessKeyId, secret_key: secretAccessKey } = await call('key-create', { user: 'owner' });
-  const [bucket, key] = ['photos', 'a/b'];
+  const bucket = 'photos';
+const key = 'a/b';
   const defaultRetention = { mode: 'governance', count: 1, unit: 'days' } as const;
   await call('bucket-create', { name: bucket, owner: 'owner', uid: 1000, versioning: { state: 'enabled' } });
   await call('bucket-create', { name: 'locked', versioning: { state: 'enabled', objectLock: true, defaultRetention } });
@@ -140,7 +141,8 @@ async function objects(call: Call): Promise<void> {
 }
 
 async function files(call: Call): Promise<void> {
-  const [path, lock] = ['/photos/a/b', { legalHold: false }];
+  const path = '/photos/a/b';
+const lock = { legalHold: false };
   await call('quota-set', { path: '/photos/a', bytes: 1e9, inodes: 1000 });
   const ino = (await call('quota-show', { path })).quotas[0]?.directory ?? 0;
   await call('quota-set', { ino, bytes: null });
@@ -183,7 +185,8 @@ async function files(call: Call): Promise<void> {
 
 /** The pool's own S3 API is the store. */
 async function backups(call: Call): Promise<void> {
-  const [name, endpoint] = ['cloud', (await call('s3', { settings: S3_SETTINGS }))?.endpoint];
+  const name = 'cloud';
+const endpoint = (await call('s3', { settings: S3_SETTINGS }))?.endpoint;
   const { access_key: accessKeyId, secret_key: secretAccessKey } = await call('key-create', { user: 'owner' });
   const store = { address: `s3://store/prefix?endpoint=${endpoint ?? ''}`, credentials: { accessKeyId, secretAccessKey } };
   await call('bucket-create', { name: 'store', owner: 'owner' });
@@ -225,7 +228,8 @@ export async function tour(call: Call): Promise<void> {
 }
 
 export async function changeDisks(call: Call, { root }: TestPool): Promise<void> {
-  const [added, replacement] = [join(root, 'added'), join(root, 'replacement')];
+  const added = join(root, 'added');
+const replacement = join(root, 'replacement');
   await Promise.all([mkdir(added), mkdir(replacement)]);
   await call('disk-preview', { directory: added });
   await call('disk-add', { directory: added });

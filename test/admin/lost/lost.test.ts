@@ -185,7 +185,9 @@ await t.test('a backup repairs every file that it has or that shares its data, a
   await run();
   await namespace.rename(1, 'moved', 1, 'elsewhere', { noReplace: false, exchange: false });
   const opened = async (ino: number) => ({ ino, handle: await namespace.open(ino, 2, caller), offset: 0 });
-  const [from, clone, over] = [await opened(moved), await opened(await writeFile(pool, 'clone', Buffer.alloc(0))), await opened(rewritten)];
+  const from = await opened(moved);
+const clone = await opened(await writeFile(pool, 'clone', Buffer.alloc(0)));
+const over = await opened(rewritten);
   const { mtime } = await namespace.getattr(rewritten);
   await namespace.copyRange(from, clone, content.length, caller);
   await namespace.write(rewritten, over.handle, 0, content, caller);

@@ -30,8 +30,10 @@ t.test('the secret is in no file and in no list', async (t) => {
 });
 
 t.test('a deleted token fails at once, and does not return with an older index', async (t) => {
-  const [kept, deleted] = [await rig.token('kept', { scope: ['*', 'index-export'] }), await rig.token('deleted')];
-  const [client, path] = [rig.client(kept), join(rig.pool.root, 'export')];
+  const kept = await rig.token('kept', { scope: ['*', 'index-export'] });
+const deleted = await rig.token('deleted');
+  const client = rig.client(kept);
+const path = join(rig.pool.root, 'export');
   await runJob(client.call.bind(client), 'export', { path });
   t.equal(await statusFor(deleted), 200);
   await rig.socket.request({ verb: 'token-delete', name: 'deleted' });

@@ -7,7 +7,8 @@ import { MessageStream } from '../../../src/base/async/message-stream.js';
 
 /** Returns a stream that delivers `content` in pieces of this size, and then ends. */
 function arriving(content: string, pieceBytes: number): PassThrough {
-  const [stream, bytes] = [new PassThrough(), Buffer.from(content)];
+  const stream = new PassThrough();
+const bytes = Buffer.from(content);
   void (async () => {
     for (let at = 0; at < bytes.length; at += pieceBytes) await setImmediate(stream.write(bytes.subarray(at, at + pieceBytes)));
     stream.end();
@@ -56,7 +57,8 @@ void t.test('the bytes after a first line stay in the stream', async (t) => {
 
 void t.test('a slow reader holds the writer back', async (t) => {
   const stream = new PassThrough({ highWaterMark: 1000 });
-  const [reader, writer] = [new MessageStream(stream, 100), new MessageStream(stream, 100)];
+  const reader = new MessageStream(stream, 100);
+const writer = new MessageStream(stream, 100);
   let written = 0;
   const writing = (async () => {
     for (; written < 10_000 && !stream.destroyed; written++) await writer.writeLine({ text: 'x'.repeat(88) });

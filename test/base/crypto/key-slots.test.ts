@@ -11,7 +11,8 @@ import { newUuid } from '../../../src/base/data/ids.js';
 
 const random = seededRandom(1);
 const keys = new PoolKeys(random.bytes(32));
-const [poolId, otherPool] = [newUuid(random), newUuid(random)];
+const poolId = newUuid(random);
+const otherPool = newUuid(random);
 
 t.test('a recovery key is read in any ordinary spelling, and every single slip is noticed', async (t) => {
   const text = Array.from({ length: 50 }, () => newRecoveryKey(random)).find((each) => each.includes('0') && each.includes('1')) ?? '';
@@ -27,7 +28,9 @@ t.test('a recovery key is read in any ordinary spelling, and every single slip i
   for (const spelling of spellings) t.same(new Secret(spelling).reveal(), bytes, JSON.stringify(spelling));
   const plain = text.replaceAll('-', '');
   const slips = Array.from({ length: plain.length }, (_, at) => {
-    const [before, here, after] = [plain.slice(0, at), plain.charAt(at), plain.slice(at + 1)];
+    const before = plain.slice(0, at);
+const here = plain.charAt(at);
+const after = plain.slice(at + 1);
     const replaced = Array.from('0123456789ABCDEFGHJKMNPQRSTUVWXYZ', (other) => before + other + after);
     return [...replaced, before + after, before + here + here + after, before + after.slice(0, 1) + here + after.slice(1)];
   }).flat();

@@ -9,7 +9,9 @@ import { Secret } from '../../../src/base/crypto/secret.js';
 import { newUuid } from '../../../src/base/data/ids.js';
 
 const random = seededRandom(1);
-const [environment, keys, id] = [{ clock: systemClock, random }, new PoolKeys(random.bytes(32)), newUuid(random)];
+const environment = { clock: systemClock, random };
+const keys = new PoolKeys(random.bytes(32));
+const id = newUuid(random);
 const wide = (text: string): Buffer => Buffer.from(text, 'utf16le');
 
 /** Whether a slot for exactly the first form, as earlier releases made it, opens with the second. It spares the cost of Argon2id. */

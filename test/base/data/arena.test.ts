@@ -6,7 +6,9 @@ import { ARENA_PIECE_BYTES } from '../../../src/base/limits.js';
 
 t.test('buffers that are cut one after the other are one run of memory', async (test) => {
   const arena = new Arena();
-  const [a, b, c] = [arena.take(5), arena.take(300), arena.take(1)];
+  const a = arena.take(5);
+const b = arena.take(300);
+const c = arena.take(1);
   a.fill('a');
   b.fill('b');
   c.fill('c');

@@ -34,7 +34,8 @@ const folder = t.testdir({
   config: '[profile role]\nrole_arn = arn:aws:iam::000000000000:role/r\nsource_profile = own\n',
   keys: '[own]\naws_access_key_id = a\naws_secret_access_key = b\n',
 });
-const [system, own] = [await certificate(folder, 'system'), await certificate(folder, 'own')];
+const system = await certificate(folder, 'system');
+const own = await certificate(folder, 'own');
 const hashed = await certificate(folder, '0123abcd.0', 'DNS:localhost,IP:2001:db8::1');
 Object.assign(env, { SSL_CERT_FILE: system.file, SSL_CERT_DIR: folder });
 Object.assign(env, { AWS_CONFIG_FILE: join(folder, 'config'), AWS_SHARED_CREDENTIALS_FILE: join(folder, 'keys') });
@@ -51,7 +52,8 @@ const serve: RequestListener = (request, response) =>
     response.setHeader('etag', '"e"').end(body.includes('AssumeRole') ? ROLE : request.method === 'PUT' ? '' : '{}');
   });
 const plainPort = await listen(t, createServer(serve));
-const [systemPort, ownPort] = [await listen(t, createSecureServer(system, serve)), await listen(t, createSecureServer(own, serve))];
+const systemPort = await listen(t, createSecureServer(system, serve));
+const ownPort = await listen(t, createSecureServer(own, serve));
 const proxy = `http://${LOGIN}@127.0.0.1:${await listen(t, asProxy(createServer()))}`;
 t.beforeEach(() => Object.assign(env, { HTTPS_PROXY: proxy, http_proxy: proxy }));
 
@@ -110,7 +112,8 @@ t.test('a proxy may use TLS, refuse or hang', async (t) => {
   t.same([await get(url), await get(`http://${HOST}:${plainPort}`)], ['{}', '{}']);
   env.HTTPS_PROXY = proxy.replace('ann', 'bob');
   await t.rejects(get(url), /^the proxy [\d.:]+ opened no tunnel: .* 407$/);
-  const [silent, clock] = [createServer(), new ManualClock()];
+  const silent = createServer();
+const clock = new ManualClock();
   env.HTTPS_PROXY = `127.0.0.1:${await listen(t, silent)}`;
   const http = new HttpClient(new URL(url), {}, clock);
   const late = t.rejects(http.send({ limitMs: 1000 }), { code: 'ETIMEDOUT' });
@@ -145,14 +148,16 @@ t.test('NATS', async (t) => {
 });
 
 t.test('a migration renews temporary keys once, and keeps them while that fails', async (t) => {
-  const from = (env.AWS_ENDPOINT_URL_STS = `https://${HOST}:${systemPort}`);
+  const from = `https://${HOST}:${systemPort}`;
+env.AWS_ENDPOINT_URL_STS = from;
   let seconds = 0;
   const clock = { ...systemClock, now: () => ({ seconds, nanoseconds: 0 }) };
   const given = { from, credentials: { ...credentials, sessionToken: 't', expiresSeconds: 3600 } };
   const sources = await Promise.all(['role', 'own', 'later', undefined].map((profile) => renewedKeys({ ...given, profile }, clock)));
   const ids = async (): Promise<string> => (await Promise.all(sources.map((keys) => keys()))).map((keys) => keys.accessKeyId).join(' ');
   t.equal(await ids(), 'a a a a');
-  [seconds, served] = [3400, 0];
+  seconds = 3400;
+served = 0;
   t.same([await Promise.all([ids(), ids()]), served], [['new a a a', 'new a a a'], 1]);
   await writeFile(join(folder, 'keys'), '[later]\naws_access_key_id = late\naws_secret_access_key = b\naws_session_token = t\n');
   seconds = 3550;

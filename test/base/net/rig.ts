@@ -25,7 +25,8 @@ export function isolate(): void {
 
 /** Returns a certificate that is its own authority. */
 export async function certificate(folder: string, name: string, names = `DNS:${HOST},IP:127.0.0.1`) {
-  const [file, keyFile] = [join(folder, name), join(folder, `${name}.key`)];
+  const file = join(folder, name);
+const keyFile = join(folder, `${name}.key`);
   const words = `req -x509 -newkey ec -pkeyopt ec_paramgen_curve:P-256 -nodes -subj /CN=${name} -addext subjectAltName=${names}`;
   await promisify(execFile)('openssl', [...words.split(' '), '-out', file, '-keyout', keyFile]);
   return { file, keyFile, cert: await readFile(file, 'utf8'), key: await readFile(keyFile, 'utf8') };

@@ -8,7 +8,9 @@ import { ManualClock } from '../../data/disk/manual-clock.js';
 const broken = new OperatingError('EIO', 'broken');
 
 function rig(spec: Partial<TaskSpec>, gate?: Gate) {
-  const [clock, starts, lines] = [new ManualClock(), [] as number[], [] as string[]];
+  const clock = new ManualClock();
+const starts: number[] = [];
+const lines: string[] = [];
   const tasks = new Supervisor({ clock, gate, log: (_level, message) => lines.push(message) });
   const step = async (isRetry: boolean) => {
     starts.push(clock.monotonicMs());

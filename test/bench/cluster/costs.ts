@@ -48,7 +48,8 @@ export async function measureCosts(t: Teardown): Promise<[string[], string[][]]>
   await leader.ostraka(['bucket', 'create', `${CLUSTER}.1`, 'photos']);
   const key = await leader.json<NewKeyReport>('key', 'create', CLUSTER, 'writer', '--admin');
   const client = new BenchClient(Number(new URL(receiver.endpoint).port), { accessKeyId: key.access_key, secretAccessKey: key.secret_key });
-  const [report, kv] = [await leader.report(), await etcd.connect(CLUSTER)];
+  const report = await leader.report();
+const kv = await etcd.connect(CLUSTER);
   const daemon = String(report.partitions[1]?.pid);
   const meters: [string, () => Promise<number>][] = [
     ["the daemon's event loop, ms", () => cpuMs(`${daemon}/task/${daemon}`)],

@@ -39,7 +39,8 @@ try {
   actions.unshift(() => client.close());
   await client.createBucket('bench');
   for (const verb of ['put', 'get'] as const) await transfer(client, verb, 'warm-up', 8, Number(options.total) / 8);
-  const [totalMib, rows] = [Number(options.total), [] as string[][]];
+  const totalMib = Number(options.total);
+const rows: string[][] = [];
   const measure = async (act: () => Promise<void>): Promise<{ led: number; received: number; ms: number }> => {
     const startMs = performance.now();
     const [[, received], led] = await new ProcessorMeter(leader.folder).measure(() => new ProcessorMeter(receiver.folder).measure(act));

@@ -22,7 +22,8 @@ export const OBJECT_BYTES = 16;
 export const FOLDERS = 100;
 const TRANSACTION_OBJECTS = 500;
 const OPTIONS = { name: 'growth', workingFailed: () => undefined };
-const [START, END] = [partitionPrefix(0), prefixEnd(partitionPrefix(0))];
+const START = partitionPrefix(0);
+const END = prefixEnd(partitionPrefix(0));
 
 export interface Filling {
   readonly objects: number;
@@ -69,7 +70,8 @@ async function fillFolder(pool: Pool, folder: string, count: number, bulk: boole
       const parent = must(await change.inode(model.parent), 'it has a name');
       const contents = randomBytes(added * OBJECT_BYTES);
       for (let at = 0; at < added; at++) {
-        const [ino, cookie] = [change.newIno(), parent.nextCookie + at];
+        const ino = change.newIno();
+const cookie = parent.nextCookie + at;
         const data = contents.subarray(at * OBJECT_BYTES, (at + 1) * OBJECT_BYTES);
         change.putInode(Object.assign(draftOf(model), { ino, cookie, etag: md5(data) }));
         change.putDirent(parent.ino, `${randomUUID()}.jpg`, { ino, type: entry.type, cookie });

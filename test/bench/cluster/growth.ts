@@ -71,7 +71,8 @@ async function mergeCycle(partition: TestPartition, pool: Pool, putsOf: (unmerge
 async function measurePuts(partition: TestPartition, pool: Pool): Promise<Figures> {
   // These cycles merge the large increments of the filling, and leave a few of the usual size.
   for (let cycle = 0; cycle < 2; cycle++) await mergeCycle(partition, pool, (unmerged) => (unmerged < MERGE_RUNS ? 1 : INCREMENT_PUTS));
-  const [written, startMs] = [meterCheckpoints(partition), cpuMs()];
+  const written = meterCheckpoints(partition);
+const startMs = cpuMs();
   const puts = await mergeCycle(partition, pool, () => INCREMENT_PUTS);
   return {
     'checkpoint bytes for a PUT, first merge only': written() / puts,
@@ -106,7 +107,8 @@ async function takeOver(partition: TestPartition, old: Pool, node: string, reboo
   if (reboots) await reboot(partition, node);
   // A follower writes its last entries to its file while the lease runs out.
   else await sleep(800);
-  const [startMs, startKib] = [performance.now(), readKib()];
+  const startMs = performance.now();
+const startKib = readKib();
   await (follower ?? (await caughtUp(partition, node))).stop();
   const pool = await partition.lead(node);
   await put(pool, 1);

@@ -16,7 +16,11 @@ import { BenchClient } from '../s3/client.js';
 import { ProcessorMeter } from '../s3/usage.js';
 
 const HOSTS = ['h1', 'h2', 'h3'];
-const [PORT, OBJECT_MIB, PARALLEL, IDLE_MS, START_MS] = [9000, 64, 4, 5000, 120_000];
+const PORT = 9000;
+const OBJECT_MIB = 64;
+const PARALLEL = 4;
+const IDLE_MS = 5000;
+const START_MS = 120_000;
 
 const options = new Command('node dist/test/bench/cluster/minio.js')
   .option('--total <MIB>', 'the data for each measurement', '1024')
@@ -44,7 +48,8 @@ async function startOstraka(machines: Machines): Promise<Credentials> {
 /** Returns the milliseconds for one MiB of a PUT and of a GET, and those of an idle second. */
 async function measure(machines: Machines, keys: Credentials): Promise<number[]> {
   const clients = HOSTS.map((host) => new BenchClient(PORT, keys, machines.place(host).address));
-  const [meter, totalMib] = [new ProcessorMeter(machines.root), Number(options.total)];
+  const meter = new ProcessorMeter(machines.root);
+const totalMib = Number(options.total);
   await until('the bucket exists', () => (clients[0] as BenchClient).createBucket('bench').then(() => true), START_MS);
   for (const client of clients)
     await until('the host serves', () => client.put('bench', { key: 'first', number: 0, bytes: MiB }).then(() => true), START_MS);

@@ -16,7 +16,8 @@ const skip = longOnly || noRoot || lacksSshd || lacksS3Program('minio') || (awai
 
 t.test('all tools copy both trees, and Ostraka sends little more than what changed', { skip, timeout: 400_000 }, async (t) => {
   const folder = await place(t);
-  const [program, json] = [fileURLToPath(new URL('./backup.js', import.meta.url)), join(folder, 'report.json')];
+  const program = fileURLToPath(new URL('./backup.js', import.meta.url));
+const json = join(folder, 'report.json');
   const env = { ...process.env, TMPDIR: join(folder, 'tmp') };
   const { stdout } = await run(process.execPath, [program, '--files', '1500', '--large-mib', '12', '--json', json], {
     env,

@@ -39,7 +39,9 @@ function countOf(option: 'files' | 'bytes' | 'large-mib'): number {
   return Number(options[option]);
 }
 
-const [files, fileBytes, largeMiB] = [countOf('files'), countOf('bytes'), countOf('large-mib')];
+const files = countOf('files');
+const fileBytes = countOf('bytes');
+const largeMiB = countOf('large-mib');
 const FILES_PER_DIRECTORY = 1000;
 const CHANGED_FILES = Math.min(100, files);
 const LIMIT_MS = 6 * 3600_000;
@@ -60,7 +62,8 @@ interface Tree {
 const smallFile = (folder: string, number: number): string => join(folder, `d${Math.floor(number / FILES_PER_DIRECTORY)}`, `f${number}`);
 
 function writeLarge(folder: string, flags: string, first: number, count: number): void {
-  const [descriptor, data] = [openSync(join(folder, 'file'), flags), Buffer.allocUnsafe(MiB)];
+  const descriptor = openSync(join(folder, 'file'), flags);
+const data = Buffer.allocUnsafe(MiB);
   for (let at = first; at < first + count; at++) writeSync(descriptor, randomFillSync(data), 0, MiB, at * MiB);
   closeSync(descriptor);
 }
@@ -199,7 +202,8 @@ async function measure({ source }: Site, { command, pools }: Copier): Promise<Pi
   // This makes the peak begin again at the present size.
   for (const pool of pools) await writeFile(`/proc/${await pool.pid()}/clear_refs`, '5');
   const report = source.scratch('time');
-  const [before, start] = [await linkBytes(), performance.now()];
+  const before = await linkBytes();
+const start = performance.now();
   await run('/usr/bin/time', ['-f', '%M', '-o', report, ...command], { env: (pools[0] ?? source).env, limitMs: LIMIT_MS });
   const measured = { seconds: (performance.now() - start) / 1000, linkBytes: (await linkBytes()) - before };
   const daemons = await Promise.all(pools.map(async (pool) => (await pool.memory()).peakBytes));
@@ -259,13 +263,15 @@ function tableOf(step: string, samples: readonly BackupSample[]): string {
 }
 
 async function main(t: Teardown): Promise<void> {
-  const [trees, tools] = [options.only.split(','), options.tools.split(',')];
+  const trees = options.only.split(',');
+const tools = options.tools.split(',');
   for (const name of trees) chosen(TREES, name);
   for (const name of tools) chosen(TOOLS, name);
   const lacking = lacksSshd || lacksS3Program('minio');
   if (lacking !== false) throw new Error(lacking);
   await run('ip', ['link', 'set', 'lo', 'up']);
-  const [source, receiver] = [await TestPool.create(t, { name: 'source' }), await TestPool.create(t, { name: 'receiver', raw: true })];
+  const source = await TestPool.create(t, { name: 'source' });
+const receiver = await TestPool.create(t, { name: 'receiver', raw: true });
   const minio = await Peer.create(t);
   await minio.spawnMinio(minio.place.disks[0] ?? '');
   (await minio.client()).close();

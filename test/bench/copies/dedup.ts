@@ -26,7 +26,8 @@ const { values: options } = parseArgs({
     images: { type: 'string', default: '/var/tmp' },
   },
 });
-const [files, largeMiB] = [Number(options.files), Number(options['large-mib'])];
+const files = Number(options.files);
+const largeMiB = Number(options['large-mib']);
 const LIMIT_SECONDS = 7200;
 /** Small files are packed, and `df` is up to date, after this time. */
 const SETTLE_MS = 6000;
@@ -82,7 +83,8 @@ async function measureScene(subject: Ostraka, { title, copies, writeCopy }: Scen
   }
   await subject.unmountPool();
   await subject.mountPool();
-  const [scrub, dedup] = [await secondsOf(subject, 'scrub'), await secondsOf(subject, 'dedup')];
+  const scrub = await secondsOf(subject, 'scrub');
+const dedup = await secondsOf(subject, 'dedup');
   const [empty = 0, one = 0] = sizes;
   const space = ((await used()) - empty) / (one - empty);
   await writeFile(join(subject.folder, 'new'), Buffer.alloc(MiB, 'new'), { flush: true });

@@ -59,7 +59,8 @@ function row(report: Report, figure: string, index: number, ours: string, base: 
   const parts = [`<text x="${LEFT - 12}" y="${middle + 4}" text-anchor="end">${escape(stepsByFigure.get(figure)?.label ?? figure)}</text>`];
   const ratio = ratioOf(report, ours, base, figure);
   if (ratio !== undefined) {
-    const [one, end] = [place(1), place(ratio)];
+    const one = place(1);
+const end = place(ratio);
     const rect = `x="${Math.min(one, end)}" y="${middle - BAR / 2}" width="${Math.max(1, Math.abs(end - one)).toFixed(1)}" height="${BAR}"`;
     parts.push(`<rect class="${ratio >= 1 ? 'better' : 'worse'}" ${rect} rx="2"/>`);
     parts.push(`<text class="quiet" x="${WIDTH - 8}" y="${middle + 4}" text-anchor="end">${times(ratio)}</text>`);

@@ -67,13 +67,15 @@ export interface AccessResult {
 export async function measureAccess(t: Teardown, rounds: number, requests: number): Promise<AccessResult[]> {
   const s3 = await S3Pool.create(t, { mounted: false });
   const port = Number(new URL(s3.endpoint).port);
-  const [owner, guest] = [new BenchClient(port, await s3.createKey('main')), new BenchClient(port, await s3.createKey('guest'))];
+  const owner = new BenchClient(port, await s3.createKey('main'));
+const guest = new BenchClient(port, await s3.createKey('guest'));
   const cases = [
     { allowedBy: 'own-buckets', bucket: 'own', client: owner },
     { allowedBy: 'a bucket policy of five statements', bucket: 'policy', client: guest },
     { allowedBy: "the object's ACL", bucket: 'acl', client: guest },
   ].map((each) => ({ ...each, rates: [] as number[] }));
-  const [objects, admin] = [samples('a', OBJECTS, 4096), clientOf(s3)];
+  const objects = samples('a', OBJECTS, 4096);
+const admin = clientOf(s3);
   for (const { bucket } of cases) {
     await owner.createBucket(bucket);
     await rate(objects, 16, (each) => admin.put(bucket, each));

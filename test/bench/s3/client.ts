@@ -86,7 +86,8 @@ export class BenchClient {
 
   /** @param samples all objects of the bucket, in order */
   async list(bucket: string, samples: readonly Sample[]): Promise<void> {
-    let [count, token] = [0, undefined as string | undefined];
+    let count = 0;
+let token = undefined as string | undefined;
     do {
       const page = await this.page(bucket, { token });
       if (page.keys.some((key) => key !== samples[count++]?.key)) throw new Error(`the listing is wrong at key ${count}`);
@@ -98,7 +99,8 @@ export class BenchClient {
   /** @param query in canonical order */
   #sign(method: string, path: string, query: string): string {
     const { accessKeyId, secretAccessKey } = this.credentials;
-    const [host, date] = [`${this.host}:${this.port}`, new Date().toISOString().replace(/[-:]|\.\d+/g, '')];
+    const host = `${this.host}:${this.port}`;
+const date = new Date().toISOString().replace(/[-:]|\.\d+/g, '');
     const scope = `${date.slice(0, 8)}/us-east-1/s3/aws4_request`;
     if (scope !== this.#signing.scope) this.#signing = { scope, key: scope.split('/').reduce(hmac, Buffer.from(`AWS4${secretAccessKey}`)) };
     const headers = `host:${host}\nx-amz-content-sha256:${UNSIGNED}\nx-amz-date:${date}\n`;

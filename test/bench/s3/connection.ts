@@ -100,7 +100,8 @@ export class Connection {
     const { line, expected, request } = exchange;
     exchange.line = '';
     if (expected === 'head') {
-      const [status, contentLength] = [Number(line.slice(9, 12)), Number(/^content-length: *(\d+)/im.exec(line)?.[1] ?? 0)];
+      const status = Number(line.slice(9, 12));
+const contentLength = Number(/^content-length: *(\d+)/im.exec(line)?.[1] ?? 0);
       const bodiless = request.head.startsWith('HEAD') || status === 204;
       exchange.answer = { status, contentLength, text: '' };
       exchange.expected = !bodiless && /^transfer-encoding:/im.test(line) ? 'chunk' : 'nothing';

@@ -56,7 +56,9 @@ export function tablesOf(servers: ReadonlyMap<string, Running>, { rates, process
   const shown = (time: number): string => (time < 100 ? time.toFixed(1) : rounded(time));
   const ownerTable = (name: string): string =>
     timeTable([`${name}, µs`, 'All processes', 'Owner', "Owner's share, %", 'Event loop', 'Calculated ceiling, /s'], (time) => {
-      const [all, owner, eventLoop] = [time(name, 'all'), time(name, 'owner'), time(name, 'eventLoop')];
+      const all = time(name, 'all');
+const owner = time(name, 'owner');
+const eventLoop = time(name, 'eventLoop');
       return [shown(all), shown(owner), rounded((100 * owner) / all), shown(eventLoop), rounded(1e6 / eventLoop)];
     });
   const diskRows = Object.entries(diskCounts).flatMap(([row, by]) =>

@@ -147,10 +147,10 @@ const seaweedfs: Server = {
     await mkdir(at('meta'));
     const loopback = ['-ip=127.0.0.1', '-ip.bind=127.0.0.1'];
     await peer.spawn('weed', [
-      ...['server', ...loopback, '-volume=false', `-dir=${at('meta')}`, '-master.telemetry=false', '-master.peers=none'],
-      ...[`-master.port=${port + 1}`, '-master.volumeSizeLimitMB=1024', '-master.defaultReplication=002'],
-      ...['-filer', `-filer.port=${port + 2}`, `-filer.localSocket=${at('filer.sock')}`],
-      ...['-s3', `-s3.port=${port}`, '-s3.port.iceberg=0', `-s3.config=${at('s3.json')}`, `-s3.localSocket=${at('s3.sock')}`],
+      'server', ...loopback, '-volume=false', `-dir=${at('meta')}`, '-master.telemetry=false', '-master.peers=none',
+      `-master.port=${port + 1}`, '-master.volumeSizeLimitMB=1024', '-master.defaultReplication=002',
+      '-filer', `-filer.port=${port + 2}`, `-filer.localSocket=${at('filer.sock')}`,
+      '-s3', `-s3.port=${port}`, '-s3.port.iceberg=0', `-s3.config=${at('s3.json')}`, `-s3.localSocket=${at('s3.sock')}`,
     ]);
     for (const [i, disk] of place.disks.entries())
       await peer.spawn('weed', [

@@ -37,7 +37,8 @@ export async function measureWebhook(t: Teardown, rounds: number, requests: numb
   const awaited = { events: 0, done: (): void => undefined };
   const url = await listen(t, (events) => (awaited.events -= events) === 0 && awaited.done());
   const s3 = await S3Pool.create(t, { mounted: false });
-  const [client, { pool }] = [clientOf(s3), s3];
+  const client = clientOf(s3);
+const { pool } = s3;
   const cases = [
     { webhook: 'none', bucket: 'plain', options: undefined },
     { webhook: 'one event in a request', bucket: 'single', options: [] },
@@ -52,7 +53,8 @@ export async function measureWebhook(t: Teardown, rounds: number, requests: numb
   // The first round only warms the daemon up.
   for (let round = 0; round <= rounds; round++)
     for (const { bucket, options, rates } of cases) {
-      const [objects, startMs] = [samples(`r${round}`, requests, 4096), performance.now()];
+      const objects = samples(`r${round}`, requests, 4096);
+const startMs = performance.now();
       const delivered = options && new Promise<void>((done) => Object.assign(awaited, { events: requests, done }));
       await rate(objects, 16, (each) => client.put(bucket, each));
       await delivered;

@@ -23,7 +23,8 @@ export const samples = (prefix: string, count: number, bytes: number): Sample[] 
 
 /** Calls `act` for each item, with that many calls in progress. Returns the items per second. */
 export async function rate<T>(items: readonly T[], connections: number, act: (item: T) => Promise<unknown>): Promise<number> {
-  const [queue, startMs] = [items.values(), performance.now()];
+  const queue = items.values();
+const startMs = performance.now();
   const work = async (): Promise<void> => {
     for (const item of queue) await act(item);
   };
@@ -33,7 +34,8 @@ export async function rate<T>(items: readonly T[], connections: number, act: (it
 
 /** Returns the result of `act`, during which one more connection keeps replacing an object of its own. */
 async function besideWriter<T>(client: BenchClient, act: () => Promise<T>): Promise<T> {
-  const [state, written] = [{ running: true }, sample('w', 0, 4096)];
+  const state = { running: true };
+const written = sample('w', 0, 4096);
   const write = async (): Promise<void> => {
     while (state.running) await client.put(BUCKET, written);
     await client.delete(BUCKET, written);
@@ -133,7 +135,9 @@ export async function measurePages(client: BenchClient, keysMax: number): Promis
 export async function measureMemory(s3: S3Pool, count: number, bytes: number): Promise<number> {
   await s3.pool.unmount();
   await s3.start();
-  const [client, bucket, objects] = [clientOf(s3), `memory-${count}`, samples('m', count, bytes)];
+  const client = clientOf(s3);
+const bucket = `memory-${count}`;
+const objects = samples('m', count, bytes);
   await client.createBucket(bucket);
   const [, peakBytes] = await peakMemory(s3.pool.root, async () => {
     for (const verb of ['put', 'get', 'delete'] as const) await rate(objects, count, (each) => client[verb](bucket, each));

@@ -81,7 +81,9 @@ export async function measureRatios(subject: Ostraka, daemon: ControlClient, opt
     return { ...found, daemonSeconds: (await processorSeconds(pids)) - before };
   };
 
-  const [kept, removed, young] = [join(subject.folder, 'kept'), join(subject.folder, 'removed'), join(subject.folder, 'young')];
+  const kept = join(subject.folder, 'kept');
+const removed = join(subject.folder, 'removed');
+const young = join(subject.folder, 'young');
   const snapshot = join(subject.folder, '.ostraka/snapshots/read');
   for (const tree of [kept, removed]) {
     await create(join(tree, 'small'));

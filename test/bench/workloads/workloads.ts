@@ -223,8 +223,8 @@ const fsync: Group = {
 const git = (bench: Bench, ...args: readonly string[]): Promise<Measurement> =>
   bench.program(
     'git',
-    ...['-C', join(bench.folder, 'copy'), '-c', 'user.name=bench', '-c', 'user.email=bench@localhost'],
-    ...['-c', 'gc.auto=0', ...args],
+    '-C', join(bench.folder, 'copy'), '-c', 'user.name=bench', '-c', 'user.email=bench@localhost',
+    '-c', 'gc.auto=0', ...args,
   );
 
 const rsync = async (bench: Bench): Promise<Measurement> => {

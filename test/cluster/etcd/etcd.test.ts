@@ -152,7 +152,9 @@ t.test('the common name of a client certificate identifies the user', { skip }, 
 
 t.test('a member that hangs is left, and a minority refuses', { skip: skip || longOnly }, async (t) => {
   const etcd = await TestEtcd.start(t, { members: 3 });
-  const [writer, watcher, renewer] = [await etcd.connect('c'), await etcd.connect('c'), await etcd.connect('c')];
+  const writer = await etcd.connect('c');
+const watcher = await etcd.connect('c');
+const renewer = await etcd.connect('c');
   const lease = await renewer.grantLease(600);
   const { revision } = await writer.transact([], [{ put: 'a/1', value }]);
   const watched = firstChanges(watcher, revision, 2);

@@ -80,7 +80,8 @@ const read = async (mount: RemoteNamespace, ino: number, handle: number): Promis
 
 void t.test("only the leader's mount changes files, and the others see each change at once (I11)", async (t) => {
   const partition = await Partition.create(t);
-  const [a, b] = [partition.mount('a'), partition.mount('b')];
+  const a = partition.mount('a');
+const b = partition.mount('b');
   const data = pattern(1024 * KiB, 1);
   const { attributes, handle } = await a.create(ROOT, 'file', 0o644, O_RDWR, root);
   const { ino } = attributes;
@@ -105,7 +106,7 @@ void t.test("only the leader's mount changes files, and the others see each chan
 
   await Promise.all(Array.from({ length: 300 }, (_, index) => a.mkdir(ROOT, `directory${index}`, 0o755, root)));
   const names: string[] = [];
-  for (let [offset, before] = [0, -1]; names.length > before;) {
+  for (let offset = 0, before = -1; names.length > before;) {
     before = names.length;
     await b.readdir(ROOT, offset, false, (entry) => names.push(entry.name) > 0 && (offset = entry.nextOffset) > 0);
   }
@@ -115,7 +116,8 @@ void t.test("only the leader's mount changes files, and the others see each chan
 void t.test('I5: a file that is open on another node keeps its data until that mount has gone', async (t) => {
   const partition = await Partition.create(t);
   const { pool } = partition;
-  const [a, b] = [partition.mount('a'), partition.mount('b')];
+  const a = partition.mount('a');
+const b = partition.mount('b');
   const data = pattern(300 * KiB, 2);
   const ino = await writeFile(pool.namespace, ROOT, 'file', data);
   const handle = await b.open(ino, O_RDONLY, root);
@@ -146,14 +148,16 @@ void t.test('nothing is answered before the leadership is confirmed', async (t) 
 
 void t.test('open files survive a change of leader, and a writer learns of what may be lost (I8)', async (t) => {
   const partition = await Partition.create(t);
-  const [a, b] = [partition.mount('a'), partition.mount('b')];
+  const a = partition.mount('a');
+const b = partition.mount('b');
   const data = pattern(100, 3);
   const written = async (name: string): Promise<[number, number]> => {
     const { attributes, handle } = await a.create(ROOT, name, 0o644, O_RDWR, root);
     await a.write(attributes.ino, handle, 0, data, root);
     return [attributes.ino, handle];
   };
-  const [saved, unsaved] = [await written('saved'), await written('unsaved')];
+  const saved = await written('saved');
+const unsaved = await written('unsaved');
   await a.fsync(...saved);
   const other = await a.open(unsaved[0], O_RDONLY, root);
   const remote = await b.open(saved[0], O_RDONLY, root);

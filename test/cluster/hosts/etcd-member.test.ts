@@ -116,7 +116,8 @@ t.test('a member of etcd', { skip: lacksEtcd(), timeout: 300_000 }, async (t) =>
 
 t.test('a full etcd takes writes again', { skip: lacksEtcd(), timeout: 300_000 }, async (t) => {
   const full = await TestEtcd.start(t, { flags: [`--quota-backend-bytes=${8 * MiB}`] });
-  const [kv, admin] = [await full.connect('big'), await EtcdAdmin.connect(full.settings, 'big')];
+  const kv = await full.connect('big');
+const admin = await EtcdAdmin.connect(full.settings, 'big');
   t.teardown(() => admin.close());
   const write = (): Promise<boolean> => kv.transact([], [{ put: 'large', value: Buffer.alloc(MiB) }]).then(Boolean, () => false);
   await until('etcd is full', async () => !(await write()), 100_000, 10);

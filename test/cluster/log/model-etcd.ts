@@ -54,11 +54,14 @@ export class ModelEtcd {
 
   /** Takes a snapshot, and returns the function that restores it. The revisions after it are then used again. */
   snapshot(): () => void {
-    const [values, { revision }] = [[...this.values], this];
+    const values = [...this.values];
+const { revision } = this;
     return () => {
       this.values.clear();
       for (const [key, value] of values) this.values.set(key, value);
-      [this.revision, this.compacted, this.history] = [revision, revision, []];
+      this.revision = revision;
+this.compacted = revision;
+this.history = [];
     };
   }
 

@@ -28,8 +28,8 @@ const access = { poolId, connect: stores.connect, ciphers: { log: undefined, exp
 const membership = { epoch: 0, version: 1, poolId, poolName: 'p', k: 2, m: 1, lastNumber: 0, members: [] };
 const at = (position: number, epoch = 1): StoredPoint => ({ position, epoch, chain: `${epoch}${position}`.padStart(32, 'a') });
 const span = (from: number | undefined, to: number): Omit<RunContent, 'pages'> => ({
-  ...{ from: from === undefined ? undefined : at(from), point: at(to) },
-  ...{ level: 0, seconds: 2 * to, logBytes: 0 },
+  from: from === undefined ? undefined : at(from), point: at(to),
+  level: 0, seconds: 2 * to, logBytes: 0,
 });
 
 let serial = 0;
@@ -45,7 +45,7 @@ function write(from: number | undefined, to: number, rows: Rows): Promise<Run> {
 }
 
 const described = (from: number | undefined, to: number, more: Partial<Run> = {}): Run => ({
-  ...{ ...span(from, to), poolId, name: runName(1, ++serial), parts: 1, bytes: 0, rows: 1, deletions: 0, stores: [], durationMs: 0 },
+  ...span(from, to), poolId, name: runName(1, ++serial), parts: 1, bytes: 0, rows: 1, deletions: 0, stores: [], durationMs: 0,
   ...more,
 });
 
@@ -59,7 +59,8 @@ async function restored(runs: readonly Run[], replica = new MemoryWorkingReplica
 }
 
 t.test('a merge has the effect of its runs, and a full one drops the deletions', async (t) => {
-  const [runs, model] = [[] as Run[], {} as Rows];
+  const runs: Run[] = [];
+const model = {} as Rows;
   for (const count of [3000, 0, 2500, 1, 4000, 300]) {
     const change = (): [string, string | undefined] => [`k${random.below(6000)}`, [undefined, '', `v${runs.length}`][random.below(3)]];
     const rows = Object.fromEntries(Array.from({ length: count }, change));
@@ -120,8 +121,11 @@ t.test('a replica with entries that the log may lack is replaced', async (t) => 
 });
 
 t.test('a day of increments leaves few runs, and writes a row once for each level', async (t) => {
-  const [full, count] = [described(undefined, 1, { rows: 1e9 }), 43_200];
-  let [runs, written, longest] = [[full], 0, 0];
+  const full = described(undefined, 1, { rows: 1e9 });
+const count = 43_200;
+  let runs = [full];
+let written = 0;
+let longest = 0;
   for (let position = 1; position <= count; position++) {
     runs.push(described(position, position + 1));
     for (const { runs: inputs, level } of dueMerges(runs, 2 * position)) {
@@ -144,7 +148,9 @@ t.test('many deletions lead to a new full run, once they are old', async (t) => 
 });
 
 t.test('a chain takes the fewest runs, and crosses no gap or fork', async (t) => {
-  const [full, merged, last] = [described(undefined, 1), described(1, 3), described(3, 4)];
+  const full = described(undefined, 1);
+const merged = described(1, 3);
+const last = described(3, 4);
   const others = [described(1, 2), described(2, 3), described(5, 6), described(4, 9, { from: at(4, 2) })];
   t.same(chainsOf([last, ...others, merged, full])[0]?.runs, [full, merged, last]);
   t.equal(chainsOf([last, ...others, full])[0]?.runs.length, 4);
@@ -162,7 +168,8 @@ t.test('the runs in the golden file are read', async (t) => {
 });
 
 t.test('only an increment that has passed through a replica continues it', async (t) => {
-  const [plain, spanning] = [described(10, 20), described(20, 40, { point: at(40, 2) })];
+  const plain = described(10, 20);
+const spanning = described(20, 40, { point: at(40, 2) });
   const fitting = (point: StoredPoint, forked = false): number[] =>
     [plain, spanning].flatMap((run, index) => (continuesReplica(run, logPoint(point), forked) ? [index] : []));
   t.same(

@@ -25,7 +25,8 @@ t.test('no acknowledged entry is lost, and a replaced leader changes nothing', a
 });
 
 t.test('a run depends only on its seed', { skip: longOnly }, async (t) => {
-  const [once, again] = [await run(2), await run(2)];
+  const once = await run(2);
+const again = await run(2);
   t.same(again.accepted.at(-1)?.point, once.accepted.at(-1)?.point);
 });
 

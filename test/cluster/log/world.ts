@@ -99,7 +99,8 @@ export class World {
   #restored: { readonly mayLead: boolean } | undefined;
 
   constructor(seed: number, ignores: (condition: Condition) => boolean = () => false) {
-    const random = (this.#random = seededRandom(seed));
+    const random = seededRandom(seed);
+this.#random = random;
     this.#keys = seed % 2 === 0 ? new PoolKeys(random.bytes(32)) : undefined;
     this.#upgradeMs = (seed % 3) * 20_000;
     const members = [1, 2, 3].map((number): Member => ({
@@ -155,7 +156,8 @@ export class World {
     const random = this.#random;
     await this.#runWithFaults(random.below(steps));
     if (random.below(2) === 0) await this.#calmDown();
-    const [restore, kept] = [this.#etcd.snapshot(), this.accepted.length];
+    const restore = this.#etcd.snapshot();
+const kept = this.accepted.length;
     await this.#pass(3000);
     if (this.accepted.length < kept + 10 || random.below(2) === 0) {
       await this.#runWithFaults(random.below(steps));
@@ -168,7 +170,10 @@ export class World {
     this.#restored = { mayLead: !evidence.stores && evidence.nodes };
     const stops = !evidence.nodes || !evidence.stores || random.below(2) === 0;
     for (const node of stops ? this.#nodes : []) {
-      if (!evidence.nodes) [node.replica, node.seen] = [new MemoryWorkingReplica(), new Seen()];
+      if (!evidence.nodes) {
+node.replica = new MemoryWorkingReplica();
+node.seen = new Seen();
+}
       this.#kill(node);
     }
     await this.#pass(100);
@@ -370,8 +375,8 @@ export class World {
     const { log } = await openEtcdLog(
       { ...common, working: replica, cipher: common.ciphers.log, syncData, commitIntervalMs: 1000, voters: [{ number: 4, disk }] },
       {
-        ...{ ...common, leadership, replica, logBytesMax: () => LOG_BYTES_MAX, log: quiet },
-        ...{ marks, connect: marks.connect, mergeRuns: 3, nodesReadIncrements: async () => this.#time.nowMs >= this.#upgradeMs },
+        ...common, leadership, replica, logBytesMax: () => LOG_BYTES_MAX, log: quiet,
+        marks, connect: marks.connect, mergeRuns: 3, nodesReadIncrements: async () => this.#time.nowMs >= this.#upgradeMs,
         disks: { membership: this.#membership, disk: () => disk },
       },
     );
@@ -408,7 +413,8 @@ export class World {
     if (random.below(1500) === 0) return void log.external?.checkpoint().catch(ignoreFailure);
     if (random.below(5) === 0) {
       // A read is answered once the leadership is confirmed. It must then have seen everything that was durable when it began.
-      const [durable, seen] = [this.accepted.at(-1)?.point ?? originPoint, log.head];
+      const durable = this.accepted.at(-1)?.point ?? originPoint;
+const seen = log.head;
       void leadership.confirm().then(() => {
         this.counts.reads++;
         this.#require(

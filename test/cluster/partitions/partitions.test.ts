@@ -141,11 +141,14 @@ test('a copy reads its source in another partition, with the rights of the calle
 });
 
 void t.test('a copy between partitions opens a customer key, over the TLS of a router', { skip }, async (t) => {
-  const [ca, file] = [await selfSigned(), join(t.testdir(), 'pem')];
+  const ca = await selfSigned();
+const file = join(t.testdir(), 'pem');
   await writeFile(file, ca);
   const rig = await RoutingRig.open(t, etcd as TestEtcd, { partitions: 2, ca, router: { tls: { cert: file, key: file } } });
   await Promise.all([create(rig, 0, 'from'), create(rig, 1, 'into')]);
-  const [{ s3 }, Body, key] = [rig.node(1), bytesOf(200_000), 'k'.repeat(32)];
+  const { s3 } = rig.node(1);
+const Body = bytesOf(200_000);
+const key = 'k'.repeat(32);
   await s3.putObject({ Bucket: 'from', Key: 'a', Body, SSECustomerAlgorithm: 'AES256', SSECustomerKey: key });
   const copy = { Bucket: 'into', Key: 'a', CopySource: 'from/a' };
   t.not(await codeOf(s3.copyObject(copy)), 'none');

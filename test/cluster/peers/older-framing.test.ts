@@ -7,7 +7,8 @@ import { CompatibleStream } from '../../../src/cluster/peers/older-framing.js';
 
 /** One end of a connection, whose other end is the test. */
 function end(headerBytes: 4 | 8): { messages: CompatibleStream; input: PassThrough; sent: (call: number) => Promise<Buffer> } {
-  const [input, output] = [new PassThrough(), new PassThrough()];
+  const input = new PassThrough();
+const output = new PassThrough();
   const messages = new CompatibleStream(Duplex.from({ readable: input, writable: output }), 1000, headerBytes);
   const sent = (call: number): Promise<Buffer> =>
     messages.write({ call, payload: serialize({ ok: call }) }).then(() => output.read() as Buffer);
@@ -30,7 +31,8 @@ for (const headerBytes of [4, 8] as const) {
   });
 
   void t.test(`two current processes use a header of ${headerBytes} bytes only for the first message`, async (t) => {
-    const [a, b] = [end(headerBytes), end(headerBytes)];
+    const a = end(headerBytes);
+const b = end(headerBytes);
     b.input.write(await a.sent(1));
     t.strictSame(deserialize((await b.messages.read()).payload), { ok: 1 });
     a.input.write(await b.sent(2));

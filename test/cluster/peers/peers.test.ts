@@ -16,7 +16,8 @@ const host = '127.0.0.1';
 /** Starts a node whose service "echo" of partition 0 returns what it gets. */
 async function echoNode(t: Test): Promise<{ port: number; served: () => number; logs: string[] }> {
   const folder = await mkdtemp(join(tmpdir(), 'ostraka-'));
-  const [path, logs] = [join(folder, 'echo'), [] as string[]];
+  const path = join(folder, 'echo');
+const logs: string[] = [];
   let served = 0;
   const echo = createServer({ allowHalfOpen: true }, (socket) => {
     served++;
@@ -40,7 +41,8 @@ async function echoNode(t: Test): Promise<{ port: number; served: () => number; 
 }
 
 function peersOf(t: Test, port: number, secret = SECRET): { peers: Peers; view: ManualView; clock: JumpingClock } {
-  const [view, clock] = [new ManualView(1), new JumpingClock()];
+  const view = new ManualView(1);
+const clock = new JumpingClock();
   const peers = new Peers({ view, self: 'b', secret, clock });
   view.set(0, { name: 'a', host, port });
   t.teardown(() => peers.close());
@@ -89,7 +91,8 @@ t.test('a server without the secret learns nothing', async (t) => {
 
 t.test('a stream to a former leader ends, but not before its data is read', async (t) => {
   const { peers, view } = peersOf(t, (await echoNode(t)).port);
-  const [idle, unread] = [await peers.connect(0, 'echo'), await peers.connect(0, 'echo')];
+  const idle = await peers.connect(0, 'echo');
+const unread = await peers.connect(0, 'echo');
   unread.write('late\n');
   await once(unread, 'readable');
   view.set(0, undefined);

@@ -43,7 +43,8 @@ void t.test('incremental streams follow the keys that come and go', { skip }, as
 });
 
 void t.test('nothing is restored into a split bucket, whose next move would delete it', { skip }, async (t) => {
-  const [rig, other] = [await open(t), await openPool(t)];
+  const rig = await open(t);
+const other = await openPool(t);
   await writeFile(other.namespace, ROOT, 'z', Buffer.from('restored'));
   await other.namespace.snapshots.create('s');
   const stream = await streamOf(await outgoing(other, 's'));
@@ -60,7 +61,8 @@ void t.test('a snapshot keeps the keys of an index from before a split (I14)', {
   const rig = await open(t);
   await rig.at(0).put('z', pattern(300_000, 1));
   // Only the map knows of the split, as if both partitions had gone back.
-  const [map, whole] = [new BucketMap({ kv: rig.cluster.kv }), wholeLayout(Bucket, 0, 1)];
+  const map = new BucketMap({ kv: rig.cluster.kv });
+const whole = wholeLayout(Bucket, 0, 1);
   const value = map.encode({ ...whole, ranges: reassigned(whole, { start: 'm', end: KEYS_END }, 1) });
   await rig.cluster.kv.transact([], [{ put: must(map.keyOf(Bucket), 'a valid name'), value }]);
   for (const partition of [0, 1]) await rig.ranges(partition).status(Bucket);
@@ -78,7 +80,9 @@ for (const exported of ['before a step', 'the middle of a step'])
   void t.test(`a snapshot keeps the keys of an accepted index from ${exported} of the running move (I14)`, { skip }, async (t) => {
     const rig = await open(t, { partitions: 2 });
     await rig.at(0).put('z', pattern(300_000, 1));
-    const [map, whole, { index, namespace }] = [new BucketMap({ kv: rig.cluster.kv }), wholeLayout(Bucket, 0, 1), rig.pool(0)];
+    const map = new BucketMap({ kv: rig.cluster.kv });
+const whole = wholeLayout(Bucket, 0, 1);
+const { index, namespace } = rig.pool(0);
     const move = { start: 'm', end: KEYS_END, to: 1, from: [0], files: 0 };
     const later = { ...whole, generation: 2, move, ranges: reassigned(whole, move, 1) };
     // The index has this layout, and partition 1 has gone back to before it got the key.
@@ -136,7 +140,8 @@ void t.test('keys leave their backup only by force', { skip }, async (t) => {
 });
 
 void t.test('retained versions leave a replica only by force, and it keeps them', { skip }, async (t) => {
-  const [rig, copy] = [await open(t, { partitions: 2, versioning: { state: 'enabled', objectLock: true } }), await openPool(t)];
+  const rig = await open(t, { partitions: 2, versioning: { state: 'enabled', objectLock: true } });
+const copy = await openPool(t);
   const send = async (snapshot: string, into: string, since?: string): Promise<unknown> => {
     await rig.pool(0).namespace.snapshots.create(snapshot);
     return receiveStream(copy, await streamOf(await outgoing(rig.pool(0), snapshot, since)), [into]);

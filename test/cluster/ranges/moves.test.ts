@@ -48,7 +48,8 @@ function test(name: string, body: (t: Test, rig: RangeRig) => Promise<void>, opt
 
 /** Returns every page of the three kinds of listing, for several requests. */
 async function listings(rig: RangeRig, partition: number): Promise<string[]> {
-  const [{ store, bucket }, pages] = [rig.at(partition, 'all'), [] as unknown[]];
+  const { store, bucket } = rig.at(partition, 'all');
+const pages: unknown[] = [];
   for (const [prefix, delimiter, limit] of [
     ['', '', 1000],
     ['', '', 3],
@@ -94,7 +95,9 @@ test(
     for (const key of ['d/e/1', 'd/e/2', 'd/e/2', 'z']) await rig.at(0).createUpload(key);
     const lock = { ObjectLockMode: 'COMPLIANCE', ObjectLockRetainUntilDate: new Date(Date.now() + 1e8) } as const;
     const { VersionId } = await s3.putObject({ Bucket, Key: 'm/locked', Body: 'x', ...lock });
-    const [listed, stored, blobs] = [await listings(rig, 0), await contents(rig), await rig.checked()];
+    const listed = await listings(rig, 0);
+const stored = await contents(rig);
+const blobs = await rig.checked();
     const same = async (partition: number): Promise<void> => {
       t.same(await rig.checked(), blobs, 'no data was copied or freed');
       t.same(await listings(rig, partition), listed);
@@ -138,7 +141,8 @@ async function tree({ namespace }: Pool, ino: number): Promise<unknown> {
 }
 
 test('what a mount has made moves too, and is read-only while the bucket is split', async (t, rig) => {
-  const [{ namespace }, top] = [rig.pool(0), rig.at(0).bucket.directory];
+  const { namespace } = rig.pool(0);
+const top = rig.at(0).bucket.directory;
   const { ino: folder } = await namespace.mkdir(top, 'm', 0o700, { ...root, uid: 7 });
   await namespace.mkdir(folder, 'empty', 0o750, root);
   await namespace.symlink(folder, 'link', Buffer.from('../a'), root);
@@ -153,7 +157,8 @@ test('what a mount has made moves too, and is read-only while the bucket is spli
   const handle = await namespace.open(file, O_WRONLY, root);
   await t.rejects(rig.move(1), /open for writing/);
   await namespace.release(file, handle);
-  const [before, listed] = [await tree(rig.pool(0), top), await listings(rig, 0)];
+  const before = await tree(rig.pool(0), top);
+const listed = await listings(rig, 0);
   await rig.move(1);
   t.same(await tree(rig.pool(1), rig.at(1).bucket.directory), before);
   t.same(await listings(rig, 1), listed);
@@ -171,7 +176,8 @@ test('what a mount has made moves too, and is read-only while the bucket is spli
 
 test('uploads continue after a move, although the target has one with the same id', async (t, rig) => {
   await rig.split('m', 1);
-  const [first, second] = [await rig.at(0).createUpload('a'), await rig.at(1).createUpload('z')];
+  const first = await rig.at(0).createUpload('a');
+const second = await rig.at(1).createUpload('z');
   t.equal(first.id, second.id);
   await rig.at(0).putPart(first, 1, LARGE);
   await rig.at(1).putPart(second, 1, Buffer.from('other'));
@@ -266,7 +272,8 @@ test('clients notice no move', async (t, rig) => {
 
 test('a listener hears all partitions, and learns when it may have missed an event', async (t, rig) => {
   await rig.split('m', 1);
-  const [{ store, bucket }, heard] = [rig.at(0, 'all'), new Set<string | undefined>()];
+  const { store, bucket } = rig.at(0, 'all');
+const heard = new Set<string | undefined>();
   const stop = await store.outbox.listen(bucket, (event) => heard.add(event?.key));
   for (const Key of ['a', 'z']) await rig.s3.putObject({ Bucket, Key, Body: '' });
   await until(() => heard.has('z'));
@@ -308,7 +315,8 @@ test('a move waits for a writer that came through a hard link, and every copy fo
 
 test('the settings of a primary that has gone back do not spread (I14)', async (t, rig) => {
   await rig.split('m', 1);
-  const [old, { objects }] = [rig.at(0).bucket, rig.pool(0).namespace];
+  const old = rig.at(0).bucket;
+const { objects } = rig.pool(0).namespace;
   await objects.buckets.setVersioning(old, { state: 'enabled' });
   await objects.buckets.configure(old, 'tags', 'new');
   await finishRestore(rig.pool(0).index, 1, false);
@@ -328,7 +336,8 @@ for (const full of [0, 1])
   void t.test(`a move does not fill the logs while partition ${full} cannot write a checkpoint`, { skip }, async (t) => {
     const rig = await RangeRig.open(t, etcd as TestEtcd, { partitions: 2 });
     await rig.at(0).put('z', pattern(300_000, 1));
-    const [partition, counters] = [rig.cluster.partition(full), [] as number[]];
+    const partition = rig.cluster.partition(full);
+const counters: number[] = [];
     partition.checkpoint = async () => {
       counters.push(rig.pool(1).namespace.metadataStore.counters.nextIno);
       throw new OperatingError('ENOSPC', 'the store is full');

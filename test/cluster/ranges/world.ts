@@ -112,7 +112,9 @@ export class World {
   }
 
   async #open(partition: Partition, clock: ProcessClock): Promise<Pool> {
-    const [{ storage, entries }, epoch] = [partition, ++partition.epoch];
+    const { storage, entries } = partition;
+partition.epoch++;
+const epoch = partition.epoch;
     const pool = await openPool({ teardown: () => undefined }, { storage, entries, epoch, clock, settings: { readCacheBytesMax: 1 } });
     pool.log.durable = async (position) => {
       if (position <= pool.log.durablePosition) return;
@@ -125,21 +127,25 @@ export class World {
   }
 
   async #lead(number: number): Promise<void> {
-    const [partition, clock, key] = [this.#partition(number), new ProcessClock(this.#time), leaderKey(number)];
+    const partition = this.#partition(number);
+const clock = new ProcessClock(this.#time);
+const key = leaderKey(number);
     partition.former?.clock.die();
-    [partition.former, partition.leader] = [partition.leader, undefined];
+    partition.former = partition.leader;
+partition.leader = undefined;
     if (this.#random.below(2) === 0) partition.former?.clock.die();
     const { revision } = this.etcd.transact([], [{ delete: key }, { put: key, value: Buffer.alloc(1) }]);
     const kv = new ModelClient(this.etcd, this.#link, clock, this.#clock, this.#random);
-    const [leadership, pool] = [fencedLeadership({ kv, partition: number, revision, clock }), await this.#open(partition, clock)];
+    const leadership = fencedLeadership({ kv, partition: number, revision, clock });
+const pool = await this.#open(partition, clock);
     const { namespace, index, storage } = pool;
     const ranges = new BucketRanges({
-      ...{ parts: namespace.rangeParts, map: new BucketMap({ kv }), leadership, clock, log, stepFiles: 3, backups: async () => [] },
+      parts: namespace.rangeParts, map: new BucketMap({ kv }), leadership, clock, log, stepFiles: 3, backups: async () => [],
       ask: (to, question) => this.#send(clock, async () => this.#leader(to).ranges.answer(copyOf(question))),
       checkpoint: () => index.durable().then(() => void (this.keepsCheckpoints && (partition.checkpointed = partition.entries.length))),
     });
     namespace.loans.connect({
-      ...{ partition: number, partitions: () => PARTITIONS, proveLoss: async () => 'none' },
+      partition: number, partitions: () => PARTITIONS, proveLoss: async () => 'none',
       call: (to, name, argument) =>
         this.#send(clock, async () => {
           const lender = this.#leader(to);
@@ -203,14 +209,17 @@ export class World {
   }
 
   #client(): Promise<unknown> {
-    const [dice, key] = [this.#random.below(10), this.#pick(SHARED)];
+    const dice = this.#random.below(10);
+const key = this.#pick(SHARED);
     if (dice === 0) return this.#list();
     return this.#use(key, dice < 6 ? undefined : dice === 6 ? null : `v${this.#values++}`);
   }
 
   async #operator(): Promise<void> {
     if (this.#layout.move !== undefined && this.#random.below(20) > 0) return;
-    const [to, key, dice] = [this.#pick(PARTITIONS), this.#pick([...FIXED, ...SHARED, undefined]), this.#random.below(3)];
+    const to = this.#pick(PARTITIONS);
+const key = this.#pick([...FIXED, ...SHARED, undefined]);
+const dice = this.#random.below(3);
     await this.#send(this.#clock, async () => {
       const { ranges } = this.#leader(this.#layout.primary);
       await (dice === 0 ? ranges.split(NAME, key, [to]) : ranges.move(NAME, to, dice === 1 ? key : undefined));

@@ -22,7 +22,8 @@ t.test('the registry', { skip: lacksEtcd() }, async (t) => {
   await t.rejects(createConfig(kv, CONFIG, systemRandom), { code: 'EEXIST' });
   const view = await watchCluster(kv, systemClock);
   t.teardown(() => view.close());
-  const [a, b] = [await NodeSession.begin(kv, systemClock, 'a', 300), await NodeSession.begin(kv, systemClock, 'b', 300)];
+  const a = await NodeSession.begin(kv, systemClock, 'a', 300);
+const b = await NodeSession.begin(kv, systemClock, 'b', 300);
 
   await registerNode(kv, 'a', record(1));
   await t.rejects(registerNode(kv, 'b', record(1)), { message: /already advertises/ });

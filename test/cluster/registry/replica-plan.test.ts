@@ -90,12 +90,13 @@ t.test('replicas and leaders come to rest evenly while a cluster grows', async (
     let holders = Array.from({ length: 1 + random.below(16) }, () => 'abc');
     const leaders: (string | undefined)[] = [];
     for (let count = 4; count <= 12; count++) {
-      const [nodes, before] = ['abcdefghijkl'.slice(0, count), holders];
+      const nodes = 'abcdefghijkl'.slice(0, count);
+const before = holders;
       holders = plan({ nodes, zones, holders, leaders });
       const situation = { nodes, zones, holders, leaders };
       // A handover leaves the partition without a leader for a moment, and the nodes act in any order.
       const unsettled = (): number[] => planLeaders(registryOf(situation)).flatMap((name, at) => (name === leaders[at] ? [] : [at]));
-      for (let [steps, open] = [0, unsettled()]; open.length > 0 && steps < 200; steps++, open = unsettled()) {
+      for (let steps = 0, open = unsettled(); open.length > 0 && steps < 200; steps++, open = unsettled()) {
         const partition = must(open[random.below(open.length)], 'in range');
         leaders[partition] = leaders[partition] === undefined ? planLeaders(registryOf(situation))[partition] : undefined;
       }
@@ -132,7 +133,8 @@ t.test('a node is replaced once it has been away for long, without a break', asy
 });
 
 t.test('a node with a full disk is replaced, and gets no replica for a time after that has made room', async (t) => {
-  let [nowMs, holders] = [0, ['abc', 'abc', 'abd']];
+  let nowMs = 0;
+let holders = ['abc', 'abc', 'abd'];
   const transact: KeyValueStore['transact'] = async (_, [operation]) => {
     if (operation !== undefined && 'put' in operation)
       holders = (JSON.parse(Buffer.from(operation.value).toString()) as { holders: string[][] }).holders.map((each) => each.join(''));

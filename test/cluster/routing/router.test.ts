@@ -53,7 +53,8 @@ async function statusOf(node: RigNode, headers: string, localAddress?: string): 
 
 test('objects of any size pass through both nodes unchanged', async (t, rig) => {
   for (const size of [0, 1, 8193, 70_000, 3_000_000]) {
-    const [Body, Key] = [bytesOf(size), `ä ${size}`];
+    const Body = bytesOf(size);
+const Key = `ä ${size}`;
     await rig.node(size % 2).s3.putObject({ Bucket, Key, Body, ContentDisposition: 'inline', Metadata: { a: 'b' } });
     for (const node of rig.nodes) t.ok((await get(node, Key)).equals(Body), `${size} bytes`);
     t.match(await rig.node(1).s3.headObject({ Bucket, Key }), { ContentLength: size, Metadata: { a: 'b' }, ContentDisposition: 'inline' });
@@ -112,7 +113,9 @@ test(
 
 test('no response reveals what is not durable, or what a deposed leader holds', async (t, rig, follower) => {
   await follower.s3.putObject({ Bucket, Key: 'a', Body: 'a' });
-  let [answered, waiting, makeDurable] = [0, 0, (): void => undefined];
+  let answered = 0;
+let waiting = 0;
+let makeDurable = (): void => undefined;
   const durable = new Promise<void>((resolve) => (makeDurable = resolve));
   Object.defineProperty(rig.partition(0), 'durable', { get: () => (waiting++, durable) });
   const reads = ['a', 'absent'].map((Key) => codeOf(get(follower, Key)).finally(() => answered++));
@@ -129,7 +132,8 @@ test('no response reveals what is not durable, or what a deposed leader holds', 
 test('a handover fails no request and runs none twice', async (t, rig) => {
   const state = { moving: true, done: 0 };
   const workers = [0, 5, 5, 20_000, 200_000, 300_000].map(async (size, worker) => {
-    const [node, Body] = [rig.node(worker % 2), bytesOf(size)];
+    const node = rig.node(worker % 2);
+const Body = bytesOf(size);
     for (let count = 0; state.moving && count < 10_000; count++, state.done++) {
       const Key = `${worker}/${count}`;
       await node.s3.putObject({ Bucket, Key, Body, IfNoneMatch: '*' });

@@ -14,8 +14,10 @@ import { tmpdir } from 'node:os';
 import { ManualClock } from '../../data/disk/manual-clock.js';
 
 t.test('transfer workers', async (t) => {
-  const [folder, clock] = [await mkdtemp(join(tmpdir(), 'ostraka-')), new ManualClock()];
-  const [children, logged] = [[] as LaunchedWorker[], [] as string[]];
+  const folder = await mkdtemp(join(tmpdir(), 'ostraka-'));
+const clock = new ManualClock();
+  const children: LaunchedWorker[] = [];
+const logged: string[] = [];
   const workers = new TransferWorkers({
     workersMax: 1,
     leads: (partition) => partition === 1,

@@ -42,7 +42,8 @@ t.test('the schedule runs once in each interval, and not after it is stopped', a
 t.test('a failed run is retried after growing pauses, and the backup is overdue until one succeeds', async (t) => {
   const { world, nas, vault } = await pair(t, { everySeconds: 3600 });
   await nas.copy();
-  [vault.faults, vault.connections] = [{ isDown: true }, 0];
+  vault.faults = { isDown: true };
+vault.connections = 0;
   nas.start();
   await world.pass(HOUR_MS);
   t.match(await nas.report(), { last_failure: { code: 'EHOSTUNREACH' }, last_good: { is_full: true }, overdue: false });

@@ -27,7 +27,8 @@ export async function writeNoise({ pool }: Machine, name: string, bytes: number,
 /** Makes the blobs unreadable that `write` stores. Returns a function that brings them back. */
 export async function unreadably({ pool: { storage, namespace } }: Machine, write: () => Promise<unknown>): Promise<() => void> {
   await namespace.packer.packAll();
-  const [before, read] = [new Set(storage.blobs.keys()), storage.read.bind(storage)];
+  const before = new Set(storage.blobs.keys());
+const read = storage.read.bind(storage);
   await write();
   const lost = new Set([...storage.blobs.keys()].filter((blob) => !before.has(blob)));
   storage.read = (location, ...rest) =>

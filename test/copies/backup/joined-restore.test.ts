@@ -93,7 +93,8 @@ class Cluster {
 /** Describes the versions of each key, the newest first. */
 async function versionsIn({ pool }: Machine): Promise<Record<string, string[]>> {
   const { objects } = pool.namespace;
-  const [bucket, found] = [must(objects.buckets.get('box'), 'it is restored'), {} as Record<string, string[]>];
+  const bucket = must(objects.buckets.get('box'), 'it is restored');
+const found = {} as Record<string, string[]>;
   for (const { key } of (await objects.list(bucket, { prefix: '', delimiter: '', after: '', limit: 1000 })).objects)
     for (const { version } of await objects.versions.of(bucket, key, 10)) {
       const reader = must(await objects.open(bucket, key, version), 'it is listed');
@@ -128,7 +129,8 @@ for (let seed = 1; seed <= 8; seed++)
   });
 
 void t.test('keys that moved between two points', async (t) => {
-  const [before, after] = [layoutOf(['k', 1]), layoutOf(['m', 1])];
+  const before = layoutOf(['k', 1]);
+const after = layoutOf(['m', 1]);
   await t.test('come from the newer one if both have them', async (t) => {
     const cluster = await Cluster.create(t);
     await cluster.copy(before, [1, 2]);
@@ -155,7 +157,8 @@ void t.test('keys that moved between two points', async (t) => {
 });
 
 void t.test('other files, a part of the tree, and an interrupted restore', async (t) => {
-  const [cluster, layout] = [await Cluster.create(t), layoutOf(['d/e/g', 1], ['k2', 2])];
+  const cluster = await Cluster.create(t);
+const layout = layoutOf(['d/e/g', 1], ['k2', 2]);
   for (const machine of cluster.machines.slice(0, 2)) await machine.write('same', 3_000_000);
   await cluster.copy(layout);
   const fresh = await cluster.world.start('fresh');
@@ -167,7 +170,8 @@ void t.test('other files, a part of the tree, and an interrupted restore', async
   cluster.vault.faults = {};
   await cluster.restore(fresh);
   t.same(await versionsIn(fresh), expected(ownerIn(layout)));
-  const [one, other] = [await fresh.tree('partition-1'), await must(cluster.machines[1], 'it exists').tree()];
+  const one = await fresh.tree('partition-1');
+const other = await must(cluster.machines[1], 'it exists').tree();
   t.same(one['/same'] ?? one.same, must(other['/same'] ?? other.same, 'it was written'));
   t.notMatch((await names()).join(), /partition-2/);
 

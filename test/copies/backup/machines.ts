@@ -27,7 +27,9 @@ import type { TestBackup } from './repository/support.js';
 /** The address of `World.store`. */
 export const STORE = 's3://memory/backup';
 
-export const [MINUTE_MS, HOUR_MS, DAY_MS] = [60_000, 3_600_000, 86_400_000];
+export const MINUTE_MS = 60_000;
+export const HOUR_MS = 3_600_000;
+export const DAY_MS = 86_400_000;
 
 /** A sleeper moves the clock itself. */
 class RunningClock extends ManualClock {
@@ -110,12 +112,15 @@ export class Machine extends BackupService {
     const { isDown, breaksAfterBytes = Infinity, breaksAfterSentBytes = Infinity, losesLastAnswer, greeting = '' } = this.faults;
     this.connections++;
     if (isDown === true) throw new OperatingError('EHOSTUNREACH', 'no route to host');
-    const [input, output, far] = [new BytePipe(), new BytePipe(), { input: new BytePipe(), output: new BytePipe() }];
+    const input = new BytePipe();
+const output = new BytePipe();
+const far = { input: new BytePipe(), output: new BytePipe() };
     const cut = (): void => {
       far.input.end();
       for (const pipe of [input, output, far.output]) pipe.fail(new OperatingError('ECONNRESET', 'the link is down'));
     };
-    let [bytes, sentBytes] = [0, 0];
+    let bytes = 0;
+let sentBytes = 0;
     input.push([Buffer.from(greeting)]);
     void relay(output, far.input, ({ length }) => (bytes += length) > breaksAfterBytes, cut);
     void relay(
@@ -191,7 +196,8 @@ export class World {
 /** Returns a source with one file and a backup, and its target. */
 export async function pair(t: Test, settings: Partial<Settings> = {}): Promise<{ world: World; nas: Machine; vault: Machine }> {
   const world = new World(t);
-  const [nas, vault] = [await world.start('nas'), await world.start('vault')];
+  const nas = await world.start('nas');
+const vault = await world.start('vault');
   await nas.write('first');
   await nas.define(settings);
   return { world, nas, vault };

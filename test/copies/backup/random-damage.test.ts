@@ -26,7 +26,9 @@ function harm(bucket: MemoryBucket, random: Random, isSilent: boolean): void {
   // Nothing opens a store without a header, so one copy is spared.
   const keys = bucket.keys().filter((key) => key !== 'ostraka-backup.2');
   const among = random.below(2) === 0 ? keys : keys.filter((key) => bucket.bytes(key) > 3000);
-  const [key, kind, share] = [among[random.below(among.length || 1)], random.below(isSilent ? 5 : 2), random.below(1000) / 1000];
+  const key = among[random.below(among.length || 1)];
+const kind = random.below(isSilent ? 5 : 2);
+const share = random.below(1000) / 1000;
   if (key === undefined) return;
   for (const copy of random.below(2) === 0 && key.includes('/') ? bucket.keys(key.replace(/[-.]\w+$/, '')) : [key]) {
     const bytes = bucket.get(copy)?.length ?? 0;
@@ -86,10 +88,12 @@ async function history(test: Test, seed: number): Promise<void> {
   };
   const { world, nas, bucket } = await withStore(test, settings, new MemoryBucket({ isVersioned: seed % 2 === 0, hasLock: false }));
   bucket.pageKeys = 30;
-  const [model, models] = [new Map() as Model, new Map<number, Model>()];
+  const model = new Map() as Model;
+const models = new Map<number, Model>();
   for (const folder of FOLDERS) await nas.pool.namespace.mkdir(ROOT, folder, 0o755, root);
   const compare = async (isReported: boolean): Promise<void> => {
-    const [{ damage, last_good: good }, points] = [await nas.report(), await (await must(world.store, 'it').open()).points()];
+    const { damage, last_good: good } = await nas.report();
+const points = await (await must(world.store, 'it').open()).points();
     const isGood = (number: number): boolean => damage?.points.includes(String(number)) !== true;
     if (isReported && good !== null)
       assert.ok(
@@ -114,7 +118,8 @@ async function history(test: Test, seed: number): Promise<void> {
       async () =>
         losesFile && model.set(`/a/x${round}`, await writeNoise(nas, `x${round}`, 300_000, await inoAt(nas.pool.namespace, ['a']))),
     );
-    let [left, mayBeStale] = [random.below(120), false];
+    let left = random.below(120);
+let mayBeStale = false;
     bucket.onRequest = async () => {
       if (left-- !== 0) return;
       harm(bucket, random, readsBack);

@@ -10,7 +10,8 @@ t.test('a run on request copies the present files, and later runs keep working',
   const { world, nas, vault } = await pair(t, { everySeconds: 3600 });
   await nas.copy();
   await nas.write('thesis');
-  const [base, tree] = [nas.snapshots, await nas.tree()];
+  const base = nas.snapshots;
+const tree = await nas.tree();
   nas.pool.log.writable = false;
   nas.start();
   await world.pass(HOUR_MS);

@@ -78,11 +78,9 @@ t.test('a copy is no more open than its original was or is', async (t) => {
   const acl = encodeAcl([0x01, 0x02, 0x04, 0x10, 0x20].map((tag) => ({ tag, permissions: tag === 0x02 ? 0 : 5, id: 1000 })));
   await namespace.setxattr(await inoAt(nas.pool, 'listed'), ACCESS_ACL, acl, 0, root);
   await nas.copy();
-  const [other, store, snapshot] = [
-    await world.start('other'),
-    await (await TestBackup.create()).open(),
-    await namespace.snapshots.create('s'),
-  ];
+  const other = await world.start('other');
+const store = await (await TestBackup.create()).open();
+const snapshot = await namespace.snapshots.create('s');
   const point = await pump(store, await namespace.mirrors.outgoing({ pool: nas.site.id, snapshot, path: [] }));
   for (const [name, mode] of Object.entries({ closed: 0o700, listed: 0o700, open: 0o755 })) {
     const path = [name, 'docs', 'pay'];

@@ -20,8 +20,11 @@ const names = (problems: readonly string[]): string[] => [...new Set(problems.ma
 t.afterEach(() => void (old.quirk = () => undefined));
 
 await t.test('every operation takes the ids of the source', async (t) => {
-  const [Bucket, Key] = ['ids', 'a'];
-  const [first, second, marker] = [old.put(Bucket, Key, 'first'), old.put(Bucket, Key, 'second'), old.put(Bucket, Key)];
+  const Bucket = 'ids';
+const Key = 'a';
+  const first = old.put(Bucket, Key, 'first');
+const second = old.put(Bucket, Key, 'second');
+const marker = old.put(Bucket, Key);
   await client.send(new s3.CreateBucketCommand({ Bucket, ObjectLockEnabledForBucket: true }));
   t.match(await run(Bucket), { code: 0, copied: 3 });
   const name = { Bucket, Key, VersionId: first };
@@ -102,7 +105,9 @@ await t.test('a grant that the source has withdrawn ends here too', async (t) =>
     const { Policy = '' } = await client.send(new s3.GetBucketPolicyCommand({ Bucket: 'narrowed' }));
     return [code, (JSON.parse(Policy) as { Statement: unknown }).Statement];
   };
-  const [wide, same, denial] = [rule('Allow', 'a*'), rule('Allow', 'b'), rule('Deny', 'c')];
+  const wide = rule('Allow', 'a*');
+const same = rule('Allow', 'b');
+const denial = rule('Deny', 'c');
   old.put('narrowed', 'a', 'one');
   await after(wide, same, denial);
   await client.send(new s3.PutObjectCommand({ Bucket: 'narrowed', Key: 'mine', Body: 'x' }));

@@ -90,7 +90,8 @@ await t.test('the first run copies histories, locks and settings, and lists what
   await old.client.send(new s3.PutObjectLockConfigurationCommand({ Bucket: 'locked', ObjectLockConfiguration }));
 
   // A damaged version stops its key, and keeps the lifecycle rules back. A broken connection is continued.
-  let [cuts, reads] = [1, 0];
+  let cuts = 1;
+let reads = 0;
   const damage = (body: Buffer): number => body.writeUint8(reads++);
   proxy.fault = ({ method, url = '' }) =>
     /\/a\?versionId=0/.test(url) ? damage : method === 'GET' && url.includes('partNumber=1') && cuts-- > 0 ? 'cut' : undefined;
@@ -140,7 +141,8 @@ await t.test('a later run follows the source, but keeps what clients have writte
 
   t.match(await run('--delete'), { code: 10, copied: 0, buckets: { plain: { removed_versions: 1, left_out: 2 } } });
   await agree(t, 'mixed', 'locked');
-  const [here, there] = [await historiesOf(fresh.client, 'plain'), await historiesOf(old.client, 'plain')];
+  const here = await historiesOf(fresh.client, 'plain');
+const there = await historiesOf(old.client, 'plain');
   t.strictSame([here.replaced, here.tagged, here.deleted], [there.replaced, there.tagged, undefined]);
   t.match(here['tagged here'], [{ tags: ['state=mine'] }]);
   for (const key of ['both', 'own', 'raced']) t.equal(await read('plain', key), 'written here');
@@ -239,7 +241,8 @@ await t.test('a dry run changes nothing, and wrong input is explained', { skip: 
 });
 
 await t.test('a source with a private authority is read over TLS, and a full quota ends the run', { skip: longOnly }, async (t) => {
-  const [cert, key] = [join(old.pool.root, 'cert.pem'), join(old.pool.root, 'key.pem')];
+  const cert = join(old.pool.root, 'cert.pem');
+const key = join(old.pool.root, 'key.pem');
   const subject = ['-subj', '/CN=source', '-addext', 'subjectAltName=IP:127.0.0.1'];
   await execute('openssl', ['req', '-x509', '-newkey', 'rsa:2048', '-nodes', '-days', '2', ...subject, '-keyout', key, '-out', cert]);
   for (const { client } of [old, fresh]) await client.send(new s3.CreateBucketCommand({ Bucket: 'secure' }));

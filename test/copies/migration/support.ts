@@ -28,7 +28,7 @@ async function describeVersion(client: s3.S3Client, name: s3.GetObjectCommandInp
   const { Metadata, ContentType, CacheControl, ContentEncoding, ContentDisposition, ChecksumCRC32, ChecksumCRC32C } = got;
   return {
     redirect: got.WebsiteRedirectLocation,
-    ...{ content, parts, Metadata, ContentType, CacheControl, ContentEncoding, ContentDisposition, ChecksumCRC32, ChecksumCRC32C },
+    content, parts, Metadata, ContentType, CacheControl, ContentEncoding, ContentDisposition, ChecksumCRC32, ChecksumCRC32C,
     tags: TagSet.map(({ Key, Value }) => `${Key}=${Value}`).sort(),
     lock: [got.ObjectLockMode, got.ObjectLockRetainUntilDate?.getTime(), got.ObjectLockLegalHoldStatus === 'ON'],
   };
@@ -47,7 +47,8 @@ export async function historiesOf(client: s3.S3Client, Bucket: string, skips = /
       const details = ETag === undefined ? {} : await describeVersion(client, { Bucket, Key, VersionId }, ETag);
       (histories[Key] ??= []).push({ isNull: VersionId === 'null', ETag, Size, at: LastModified?.getTime(), IsLatest, ...details });
     }
-    [isTruncated, next] = [page.IsTruncated === true, { KeyMarker: decode(page.NextKeyMarker), VersionIdMarker: page.NextVersionIdMarker }];
+    isTruncated = page.IsTruncated === true;
+next = { KeyMarker: decode(page.NextKeyMarker), VersionIdMarker: page.NextVersionIdMarker };
   }
   return histories;
 }

@@ -25,18 +25,21 @@ for (let seed = 1; seed <= SEEDS; seed++)
     const random = seededRandom(seed);
     const pick = <T>(items: readonly T[]): T => items[random.below(items.length)] as T;
     const rig = await OutboxRig.open(t);
-    const [{ store, queues, namespace }, { pool }, isVersioned] = [rig, rig.objects, seed % 4 !== 0];
+    const { store, queues, namespace } = rig;
+const { pool } = rig.objects;
+const isVersioned = seed % 4 !== 0;
     // A short queue overflows, and leaves the work to the scan.
     const target = { ...must(queues.get('hook'), 'the rig has it').target, name: 'far', kind: 's3', backlogMax: pick([2, 1000]) } as const;
     await queues.define('far', () => target);
     if (isVersioned)
       await store.outbox.setRules(await store.buckets.setVersioning(rig.bucket, { state: 'enabled' }), () => ({ replication: [RULE] }));
 
-    const [replayed, copies] = [new Map<string, { etag: string; version: number | undefined }>(), new Map<string, string>()];
+    const replayed = new Map<string, { etag: string; version: number | undefined }>();
+const copies = new Map<string, string>();
     const destination = {
       put: async (reader: ObjectReader) => (copies.set(reader.info.key, String(await contentOfReader(reader))), 'id'),
       markDeleted: async (key: string) => (copies.delete(key), 'id'),
-      ...{ update: async () => [], isVersioned: async () => true, close: () => undefined },
+      update: async () => [], isVersioned: async () => true, close: () => undefined,
     };
     const replicator = new Replicator({ target, store, queues, destination, log: () => undefined });
     const deliverOne = async (): Promise<boolean> => {
@@ -50,8 +53,11 @@ for (let seed = 1; seed <= SEEDS; seed++)
     const snapshots = [await namespace.snapshots.create('first')];
     const done: string[] = [];
     for (let step = 1; step <= 80; step++) {
-      const [key, old, text] = [pick(KEYS), pick(snapshots), `text ${step}`];
-      const [path, other] = [`photos/${pick(KEYS.slice(0, 3))}`, `photos/${pick(KEYS.slice(0, 3))}`];
+      const key = pick(KEYS);
+const old = pick(snapshots);
+const text = `text ${step}`;
+      const path = `photos/${pick(KEYS.slice(0, 3))}`;
+const other = `photos/${pick(KEYS.slice(0, 3))}`;
       const version = (await store.versions.of(rig.bucket, key, 3))[pick([0, 0, 1, 2])]?.version;
       const receive = async () =>
         receiveStream(pool, await streamOf(await outgoing(pool, old.name, 'first', ['photos'])), ['photos'], {
@@ -84,7 +90,8 @@ for (let seed = 1; seed <= SEEDS; seed++)
         if (removesCurrent || event.name.endsWith('DeleteMarkerCreated')) replayed.delete(event.key);
       }
       while (await deliverOne());
-      const [{ objects }, history] = [await store.list(rig.bucket, ALL), done.splice(0).join(', ')];
+      const { objects } = await store.list(rig.bucket, ALL);
+const history = done.splice(0).join(', ');
       t.same(
         [...replayed].map(([key, { etag }]) => `${key} ${etag}`).sort(),
         objects.map(({ key, etag }) => `${key} ${etag}`),

@@ -38,7 +38,7 @@ async function openSite(t: Test, objectLock?: true) {
   await store.buckets.setVersioning(objects.bucket, { state: 'enabled', objectLock });
   const bucket = () => must(store.buckets.get(Bucket), 'it exists');
   return {
-    ...{ server, objects, client, store, service, bucket },
+    server, objects, client, store, service, bucket,
     aim: (other: { server: ServerRig }, backlog?: number) => {
       const credentials = { accessKeyId: KEY.id, secretAccessKey: KEY.secret };
       return addTarget(service, 'far', { kind: 's3', url: `s3://photos?endpoint=${other.server.server.url}`, credentials }, backlog);
@@ -73,7 +73,8 @@ async function openSite(t: Test, objectLock?: true) {
 }
 
 t.test('versions from both front ends arrive in order, with metadata, parts, tags and locks', async (t) => {
-  const [near, far] = [await openSite(t, true), await openSite(t, true)];
+  const near = await openSite(t, true);
+const far = await openSite(t, true);
   const { objects, store, client } = near;
   await objects.put('old', 'before');
   await near.aim(far);
@@ -129,7 +130,8 @@ t.test('versions from both front ends arrive in order, with metadata, parts, tag
 });
 
 t.test('two pools that replicate to each other pass nothing back, and agree after both wrote a key', async (t) => {
-  const [one, two] = [await openSite(t), await openSite(t)];
+  const one = await openSite(t);
+const two = await openSite(t);
   for (const [site, other] of [[one, two] as const, [two, one] as const]) {
     await site.aim(other);
     await site.rule();
@@ -151,7 +153,8 @@ t.test('two pools that replicate to each other pass nothing back, and agree afte
 });
 
 t.test('a scan copies what a full queue has missed, and leaves the newest version current', async (t) => {
-  const [near, far] = [await openSite(t), await openSite(t)];
+  const near = await openSite(t);
+const far = await openSite(t);
   await near.objects.put('key', 'unwanted');
   await near.aim(far, 2);
   await near.rule({ existing: false });
@@ -168,7 +171,8 @@ t.test('a scan copies what a full queue has missed, and leaves the newest versio
 });
 
 t.test('a target without locks gets the content, the status says what it lacks, and a resync adds that', async (t) => {
-  const [near, far] = [await openSite(t, true), await openSite(t)];
+  const near = await openSite(t, true);
+const far = await openSite(t);
   await near.aim(far);
   await near.rule({ delete_markers: false });
   await near.objects.put('held', 'held', { lock: { retention: undefined, legalHold: true } });
@@ -189,7 +193,8 @@ t.test('a target without locks gets the content, the status says what it lacks, 
 });
 
 t.test('a target that is full holds the backlog, and fails no version', async (t) => {
-  const [near, far] = [await openSite(t), await openSite(t)];
+  const near = await openSite(t);
+const far = await openSite(t);
   const { quotas } = far.objects.pool.namespace;
   await quotas.set(far.bucket().directory, { bytesMax: 1000, inodesMax: null });
   await near.aim(far);
@@ -204,7 +209,8 @@ t.test('a target that is full holds the backlog, and fails no version', async (t
 });
 
 t.test('a full resync refills a rebuilt peer with its own versions too, once and in order', async (t) => {
-  const [one, two] = [await openSite(t), await openSite(t)];
+  const one = await openSite(t);
+const two = await openSite(t);
   for (const [site, other] of [[one, two] as const, [two, one] as const]) {
     await site.aim(other);
     await site.rule({ existing: false });
@@ -232,7 +238,8 @@ t.test('a full resync refills a rebuilt peer with its own versions too, once and
 });
 
 t.test('lifecycle rules spare a version that a scan has yet to copy, and one that has failed', async (t) => {
-  const [near, far] = [await openSite(t), await openSite(t)];
+  const near = await openSite(t);
+const far = await openSite(t);
   for (const key of ['a', 'a', 'other', 'other']) await near.objects.put(key, 'x');
   await near.aim(far);
   await near.rule({ prefix: 'a', storage_class: 'UNKNOWN' });
@@ -250,7 +257,8 @@ t.test('lifecycle rules spare a version that a scan has yet to copy, and one tha
 
 for (const way of ['the rule is removed and added again', 'the backlog is cleared'])
   t.test(`no pending version is forgotten when ${way}`, async (t) => {
-    const [near, far] = [await openSite(t), await openSite(t)];
+    const near = await openSite(t);
+const far = await openSite(t);
     const clears = way.endsWith('cleared');
     await near.aim(far, clears ? 9 : 2);
     await near.rule({ existing: false });
@@ -278,7 +286,7 @@ t.test('a denied version fails only if the target accepts other requests', async
     return 'id';
   };
   const destination = {
-    ...{ put: ({ info }: ObjectReader) => answer(info.key), markDeleted: answer, update: async () => [], close: () => undefined },
+    put: ({ info }: ObjectReader) => answer(info.key), markDeleted: answer, update: async () => [], close: () => undefined,
     isVersioned: () => answer('versioning').then(() => true),
   };
   const replicator = new Replicator({
@@ -313,7 +321,8 @@ for (const [what, headers, body] of [
   ['the ETag of something else', { 'content-length': 0, etag: '"5f3a-0"' }, ''],
 ] as const)
   t.test(`${what} is no proof of a copy or a deletion`, async (t) => {
-    const [near, methods] = [await openSite(t), [] as unknown[]];
+    const near = await openSite(t);
+const methods: unknown[] = [];
     await aimAtMock(t, near, ({ method }, response) => methods.push(method) && response.writeHead(200, headers).end(body));
     await near.objects.put('a');
     const { marker = 0 } = await near.store.delete(near.bucket(), 'b');
@@ -337,7 +346,8 @@ t.test('a target that ignores tags and locks is found out, and a version that it
 });
 
 t.test('a permanent deletion never takes the only copy from a target without versioning', async (t) => {
-  const [near, server] = [await openSite(t), await ServerRig.open(t)];
+  const near = await openSite(t);
+const server = await ServerRig.open(t);
   await near.aim({ server });
   await near.rule();
   await near.objects.put('a');
@@ -348,7 +358,8 @@ t.test('a permanent deletion never takes the only copy from a target without ver
 });
 
 t.test('a target that treats keys as paths gets none that would replace another, and a lock counts only with Object Lock', async (t) => {
-  const [near, changed] = [await openSite(t, true), [] as string[]];
+  const near = await openSite(t, true);
+const changed: string[] = [];
   await aimAtMock(t, near, ({ url = '', method = '' }, response) => {
     const key = url.replace(/^\/photos\/|\?.*/g, '');
     if (url.includes('uploads')) return void response.end(`<Result><Key>${key.replace(/\/+/g, '/')}</Key><UploadId>1</UploadId></Result>`);

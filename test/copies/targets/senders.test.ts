@@ -62,7 +62,8 @@ t.test('a webhook may hang, trickle, or close a connection that is used again', 
   ];
   const server = createServer((request, response) => request.resume().on('end', () => answers.shift()?.(response))).listen(0, '127.0.0.1');
   await once(server, 'listening');
-  const [clock, url] = [new ManualClock(), `http://127.0.0.1:${(server.address() as AddressInfo).port}`];
+  const clock = new ManualClock();
+const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
   const sender = new WebhookSender({ kind: 'webhook', url }, undefined, clock, () => '');
   t.teardown(() => server.close().closeAllConnections());
   await sender.test('{}');

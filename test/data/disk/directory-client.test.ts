@@ -20,8 +20,10 @@ async function setUp(t: Test, clock: Clock = systemClock) {
   const root = await mkdtemp(join(tmpdir(), 'ostraka-directory-'));
   const address = join(root, 'usb');
   await mkdir(address);
-  const [options, held] = [{ address, clock, random: systemRandom }, await HeldDirectory.open(address, clock)];
-  const [client, other] = [new DirectoryClient(held, options), await DirectoryClient.open(options)];
+  const options = { address, clock, random: systemRandom };
+const held = await HeldDirectory.open(address, clock);
+  const client = new DirectoryClient(held, options);
+const other = await DirectoryClient.open(options);
   t.teardown(async () => {
     for (const each of [client, other]) each.close();
     await rm(root, { recursive: true });
@@ -98,7 +100,8 @@ t.test('a failed write leaves nothing, and no link is followed', async (t) => {
 
 t.test('a bad sector reads as zeros, and a dead disk is an error', async (t) => {
   const { client, inject } = await setUp(t);
-  const [content, bad] = [noise(1, MiB), 300 * KiB];
+  const content = noise(1, MiB);
+const bad = 300 * KiB;
   await client.create('header', X);
   await client.create('p/a', [content]);
   inject((io) => ({ read: async (file, at, bytes) => (at <= bad && bad < at + bytes ? -errnoNumber('EIO') : io.read(file, at, bytes)) }));

@@ -56,10 +56,12 @@ class Disks {
 
   async open(t: Test, readOnly = false): Promise<Opened> {
     const pool = await openOn(t, this.machine, this.membership);
-    const leader = { epoch: ++this.#epoch, writable: true };
+    this.#epoch++;
+const leader = { epoch: this.#epoch, writable: true };
     const slots = await PoolKeySlots.open({ diskSet: pool.set, keys, leader, readOnly, log: () => undefined });
     const replace = (next: KeySlot): Promise<Member[]> => {
-      const [base, content] = [slots.list.mac, { lastNumber: next.number, slots: [next] }];
+      const base = slots.list.mac;
+const content = { lastNumber: next.number, slots: [next] };
       return slots.change({ base, ...content, proof: proveChange(keys, base, content) });
     };
     return { ...pool, slots, replace };
@@ -71,7 +73,8 @@ class Disks {
 
   /** Returns the names of the secrets that unlock these disks. */
   async unlockedBy(directories = DISKS): Promise<string> {
-    const [pool, lists] = [{ name: 'photos', poolId: this.membership.poolId }, await this.lists(directories)];
+    const pool = { name: 'photos', poolId: this.membership.poolId };
+const lists = await this.lists(directories);
     const names: string[] = [];
     for (const [name, secret] of Object.entries(secrets)) if (await unlock(pool, lists, secret).catch(ignoreFailure)) names.push(name);
     return names.join();
@@ -109,7 +112,8 @@ void t.test('a stored superblock opens with its passphrase, its key file and its
 void t.test('a change without two disks holds against them, and reaches them and new disks', async (t) => {
   const disks = await Disks.create();
   const { machine } = disks;
-  const [fourth, fifth] = [machine.unmount('/d4'), machine.unmount('/d5')];
+  const fourth = machine.unmount('/d4');
+const fifth = machine.unmount('/d5');
   const pool = await disks.open(t);
   t.match(await pool.replace(disks.newSlot), [{ number: 4 }, { number: 5 }]);
   await pool.set.close();

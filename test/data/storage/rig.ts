@@ -229,7 +229,8 @@ export class Rig {
   async start(clock: Clock = this.clock): Promise<this> {
     this.diskSet = this.#makeDiskSet();
     for (const { member } of this.diskSet.members()) await this.diskSet.bringBack(member.number).catch(() => undefined);
-    const epoch = ++this.epoch;
+    this.epoch++;
+const epoch = this.epoch;
     const salvage = (): boolean => this.salvage;
     this.storage = await createStorage({
       poolId: this.poolId,

@@ -122,7 +122,8 @@ await t.test('bad input is refused with its cause', async (t) => {
 
 await t.test('locks and quotas hold, also against an upload that began earlier', async (t) => {
   await files.upload('kept/locked', 'safe');
-  const [replacing, filling] = [await files.begin('kept/locked', 0, true), await files.begin('kept/large', MiB)];
+  const replacing = await files.begin('kept/locked', 0, true);
+const filling = await files.begin('kept/large', MiB);
   await files.call('PUT', 'upload', { id: filling, offset: 0 }, big.subarray(0, MiB));
   await pool.ostraka(['lock', pool.at('kept/locked'), '--legal-hold', 'on']);
   await pool.ostraka(['quota', 'set', pool.at('kept'), '--bytes', '100K']);

@@ -15,7 +15,8 @@ export class FilesClient {
   /** The pool's console must be running. Without a key, the session is the operator's. */
   static async signIn(pool: TestPool, key?: SignInRequest): Promise<FilesClient> {
     const { origin, hash } = new URL(((await pool.json(['console', 'login', pool.name])) as { url: string }).url);
-    const [type, body] = [{ 'content-type': 'application/json' }, JSON.stringify(key ?? { link: hash.replace('#login=', '') })];
+    const type = { 'content-type': 'application/json' };
+const body = JSON.stringify(key ?? { link: hash.replace('#login=', '') });
     const response = await fetch(`${origin}/api/session`, { method: 'POST', headers: type, body });
     const cookie = response.headers.get('set-cookie')?.split(';')[0] ?? '';
     return new FilesClient(origin, { cookie, [TOKEN_HEADER]: ((await response.json()) as SignInAnswer).token });

@@ -56,7 +56,8 @@ const alice = await s3.createKey('alice');
 const aliceKey = { access_key: alice.accessKeyId, secret_key: alice.secretAccessKey };
 await pool.ostraka(['bucket', 'create', pool.name, 'own', '--owner', 'alice']);
 await pool.ostraka(['bucket', 'create', pool.name, 'other', '--owner', 'admin']);
-const [operator, user] = [await signIn(await newLink()), await signIn(aliceKey)];
+const operator = await signIn(await newLink());
+const user = await signIn(aliceKey);
 const unused = {} as never;
 const routes = [...ownRoutes(unused, unused), ...new FileRoutes({ namespace: unused, clock: unused, random: unused }).routes];
 
@@ -163,7 +164,8 @@ t.test("a user's requests follow the policies, and are audited", async (t) => {
 t.test('a refused share does not reveal whether the object exists', async (t) => {
   await s3.client.send(new PutObjectCommand({ Bucket: 'other', Key: 'present', Body: 'x' }));
   const share = (key: string) => send('POST', '/api/share', user.headers, JSON.stringify({ bucket: 'other', key, seconds: 60 }));
-  const [present, absent] = [await share('present'), await share('absent')];
+  const present = await share('present');
+const absent = await share('absent');
   t.same([present.status, absent.status, absent.text], [403, 403, present.text]);
 });
 
@@ -228,7 +230,8 @@ t.test('/metrics is open on loopback, and needs the token elsewhere', async (t) 
   t.equal(await statusOf('GET', '/metrics'), 200);
   for (const headers of [proxied, { host: 'rebound.example' }, { ...proxied, authorization: 'Bearer undefined' }] as Headers[])
     t.equal(await statusOf('GET', '/metrics', headers), 401);
-  const [first, second] = [await consoleCommand('token'), await consoleCommand('token')];
+  const first = await consoleCommand('token');
+const second = await consoleCommand('token');
   t.equal(await statusOf('GET', '/metrics', { ...proxied, authorization: `Bearer ${first.token}` }), 401);
   t.equal(await statusOf('GET', '/metrics', { ...proxied, host: 'nas.example', authorization: `Bearer ${second.token}` }), 200);
   t.notMatch(await readFile(join(pool.root, 'config', `${pool.name}.json`), 'utf8'), second.token ?? '');
@@ -237,7 +240,8 @@ t.test('/metrics is open on loopback, and needs the token elsewhere', async (t) 
 
 t.test('the settings and the token outlive the daemon; HTTPS; /healthz of a failing pool', async (t) => {
   await mkdir(pool.scratch('tls'), { recursive: true });
-  const [cert, key] = [pool.scratch('tls/cert'), pool.scratch('tls/key')];
+  const cert = pool.scratch('tls/cert');
+const key = pool.scratch('tls/key');
   const subject = ['-subj', '/CN=nas', '-addext', 'subjectAltName=IP:127.0.0.1,DNS:nas.example'];
   await run('openssl', ['req', '-x509', '-newkey', 'ed25519', '-nodes', '-out', cert, '-keyout', key, ...subject]);
   ca = await readFile(cert);

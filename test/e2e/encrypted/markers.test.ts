@@ -109,7 +109,8 @@ async function store({ pool, client }: S3Pool): Promise<void> {
 /** Returns the results of the search while the daemon runs, after it was killed, and after a clean stop. */
 async function exercise(t: Test, encrypt: boolean): Promise<Record<string, string[]>[]> {
   const pool = await TestPool.create(t, { disks: 3, encrypt });
-  await mkdir((pool.env.TMPDIR = join(pool.root, 'tmp')));
+  pool.env.TMPDIR = join(pool.root, 'tmp');
+await mkdir(pool.env.TMPDIR);
   const s3 = S3Pool.around(t, pool, true);
   await pool.ostraka(['s3', 'enable', pool.name, '--listen', '127.0.0.1:0']);
   await s3.start();

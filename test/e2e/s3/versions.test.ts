@@ -72,7 +72,8 @@ t.test('long lists, odd keys and sparse files', { skip: longOnly }, async (t) =>
 
 t.test('bad input is refused, and changes nothing', { skip: longOnly }, async (t) => {
   await pool.ostraka(['bucket', 'create', name, 'plain']);
-  const [file, taken] = [pool.at('docs/für/plan'), pool.scratch('taken')];
+  const file = pool.at('docs/für/plan');
+const taken = pool.scratch('taken');
   await writeFile(taken, 'kept');
   const [latest = '', marker = ''] = (await versionsOf(file)).map(({ id }) => id);
   const set = ['bucket', 'set', name];

@@ -9,8 +9,10 @@ import { Bucket, Line, outcomeOf, replacementOf, TWO_WORKERS, untilInFlight, wor
 t.test('the workers and the mount share one namespace, and the death of a worker costs only its connections', async (t) => {
   const s3 = await S3Pool.create(t, TWO_WORKERS);
   const { pool } = s3;
-  const [daemon, [first = 0, second = 0]] = [await pool.pid(), await workerPids(s3)];
-  const [a, b] = [await Line.to(s3, first), await Line.to(s3, second)];
+  const daemon = await pool.pid();
+const [first = 0, second = 0] = await workerPids(s3);
+  const a = await Line.to(s3, first);
+const b = await Line.to(s3, second);
   const large = randomBytes(1_200_000);
   await a.client.send(new CreateBucketCommand({ Bucket }));
   await b.put('large', large);
@@ -31,7 +33,8 @@ t.test('the workers and the mount share one namespace, and the death of a worker
   await rm(pool.at(Bucket, 'changing'));
   t.strictSame(await seen(), ['absent']);
 
-  const [cut, spared] = [a.startPut('large', randomBytes(large.length)), b.startPut('spared', large)];
+  const cut = a.startPut('large', randomBytes(large.length));
+const spared = b.startPut('spared', large);
   await untilInFlight(s3, 2);
   // A terminal sends this to all of the daemon's processes.
   process.kill(second, 'SIGINT');

@@ -38,7 +38,8 @@ async function nextDaemon(pid: number): Promise<void> {
 
 /** Starts a PUT that never ends, and resolves when the pool has stored some of it. */
 async function startEndlessPut(): Promise<{ readonly abort: () => void; readonly ended: Promise<unknown> }> {
-  const [Body, controller] = [new PassThrough(), new AbortController()];
+  const Body = new PassThrough();
+const controller = new AbortController();
   const put = new s3.PutObjectCommand({ ...bucket.names('endless'), Body, ContentLength: 100 * MiB });
   const ended = served.client.send(put, { abortSignal: controller.signal }).catch(codeOf);
   for (let i = 0; i < 20; i++) Body.write(Buffer.alloc(MiB, 'endless'));

@@ -40,7 +40,8 @@ export class ModelActor {
   constructor(bucket: TestBucket, seed: number) {
     this.#bucket = bucket;
     this.#random = seededRandom(seed);
-    const name = (this.#name = `seed${seed}`);
+    const name = `seed${seed}`;
+this.#name = name;
     this.#keys = [...['a', 'd/b', 'd/ü c', 'd/e/f', 'g/h'].map((key) => `${name}/${key}`), `shared/${name}-x`, `shared/${name}-y`];
   }
 
@@ -51,7 +52,9 @@ export class ModelActor {
     try {
       await this.#compare(this.#keys);
       for (let step = 0; step < steps; step++) {
-        const [[what, change], key, other] = [pick(changes), pick(this.#keys), pick(this.#keys)];
+        const [what, change] = pick(changes);
+const key = pick(this.#keys);
+const other = pick(this.#keys);
         this.#history.push(`${what} ${key} ${other}`);
         await change(key, other);
         await this.#compare([key, other]);
@@ -130,7 +133,8 @@ export class ModelActor {
         this.#stored(other, { ...source });
       },
       'multipart upload': async (key) => {
-        const [content, id] = [this.#content(), await bucket.startUpload(key)];
+        const content = this.#content();
+const id = await bucket.startUpload(key);
         const part = await bucket.putPart(key, id, 1, content);
         await this.#compare([key]);
         await bucket.complete(key, id, [part]);
@@ -215,14 +219,16 @@ export class ModelActor {
   async #compare(changed: readonly string[]): Promise<void> {
     const bucket = this.#bucket;
     for (const key of this.#keys) {
-      const [file, found] = [this.#files.get(key), await stat(bucket.at(key)).catch(unless('ENOENT'))];
+      const file = this.#files.get(key);
+const found = await stat(bucket.at(key)).catch(unless('ENOENT'));
       const links = [...this.#files.values()].filter((each) => each === file).length;
       assert.deepEqual([key, found?.size, found?.nlink ?? 0], [key, file?.content.length, links]);
     }
     await this.#compareDirectories();
     for (const key of changed) {
       const { content, note } = this.#files.get(key) ?? {};
-      const [read, got] = [await bucket.read(key), await bucket.get(key)];
+      const read = await bucket.read(key);
+const got = await bucket.get(key);
       assert.ok(content === undefined ? read === undefined : read?.equals(content), `the content of ${key} in the mount`);
       assert.ok(content === undefined ? got === undefined : got?.content.equals(content), `the content of ${key} through S3`);
       assert.equal(got?.note, note, `the metadata of ${key}`);

@@ -42,7 +42,8 @@ export class UploadLoad {
   async runUntil(crash: () => Promise<void>): Promise<string[]> {
     this.acknowledged = { changes: 0, parts: 0 };
     const lanes = Array.from({ length: LANES }, (_, lane) => this.#lane(lane).catch(codeOf));
-    const [changes, parts] = [4 + this.#random.below(20), 1 + this.#random.below(3)];
+    const changes = 4 + this.#random.below(20);
+const parts = 1 + this.#random.below(3);
     const busy = (): Promise<boolean> => Promise.resolve(this.acknowledged.changes >= changes && this.acknowledged.parts >= parts);
     await Promise.race([until('changes are acknowledged', busy, 120_000, 5), ...lanes]);
     await crash();
@@ -61,7 +62,8 @@ export class UploadLoad {
   }
 
   async #lane(lane: number): Promise<never> {
-    const [bucket, random] = [this.#bucket, this.#random];
+    const bucket = this.#bucket;
+const random = this.#random;
     for (;;) {
       const key = `lane${lane}/key${random.below(KEYS_PER_LANE)}`;
       if (lane === 0) {

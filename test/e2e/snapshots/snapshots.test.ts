@@ -120,7 +120,8 @@ t.test('cp, rsync and tar copy from it', { skip: longOnly }, async (t) => {
 
 t.test('open files and working directories outlive the daemon', { skip: longOnly || cannotResend() }, async (t) => {
   const content = await readFile(`${old}/large`);
-  const [file, directory] = [await open(`${old}/large`), await open(`${old}/a`)];
+  const file = await open(`${old}/large`);
+const directory = await open(`${old}/a`);
   for (const replace of [() => pool.ostraka(['restart', pool.name]), async () => pool.killPid(await pool.pid())]) {
     await replace();
     await TestPool.dropCaches();

@@ -53,7 +53,8 @@ export class TestServer {
   }
 
   spawn(words: readonly string[] = this.place.disks, env: NodeJS.ProcessEnv = {}): void {
-    const child = (this.#child = spawn(process.execPath, [mainProgram, 'server', ...words], { env: { ...this.env, ...env } }));
+    const child = spawn(process.execPath, [mainProgram, 'server', ...words], { env: { ...this.env, ...env } });
+this.#child = child;
     this.stdout = this.stderr = '';
     child.stdout.setEncoding('utf8').on('data', (text: string) => (this.stdout += text));
     child.stderr.setEncoding('utf8').on('data', (text: string) => (this.stderr += text));
@@ -64,7 +65,8 @@ export class TestServer {
     await until('the server has started', async () => /^Console: .*\n/m.test(this.stdout) || this.#child?.exitCode !== null, 120_000);
     const [, endpoint, console] = /^S3: +(\S+)\nConsole: (\S+)/m.exec(this.stdout) ?? [];
     if (endpoint === undefined || console === undefined) throw new Error(this.stdout + this.stderr);
-    [this.endpoint, this.console] = [endpoint, console];
+    this.endpoint = endpoint;
+this.console = console;
   }
 
   /** Resolves with the exit code. */

@@ -14,7 +14,8 @@ import { ROOT, signIn, TestServer } from './rig.js';
 
 for (const count of [1, 3])
   t.test(`a new machine has everything that was acknowledged on ${count} directories`, async (t) => {
-    const [server, hook] = [await TestServer.create(t, { disks: count }), await startWebhook(t)];
+    const server = await TestServer.create(t, { disks: count });
+const hook = await startWebhook(t);
     const { disks } = server.place;
     await server.start([...disks, '--bucket', 'data']);
     t.match(server.stdout, /"msg":"S3 is served at/, 'the log goes to standard output');
@@ -69,7 +70,8 @@ t.test("the guides' commands work as they are printed", async (t) => {
 
 t.test('new credentials replace the old ones, in S3 and in the console', async (t) => {
   const server = await TestServer.create(t, { disks: 1 });
-  const [words, file] = [[...server.place.disks, '--bucket', 'data'], join(server.place.root, 'password')];
+  const words = [...server.place.disks, '--bucket', 'data'];
+const file = join(server.place.root, 'password');
   await server.start(words);
   await server.put('kept', 'content');
   t.match(await signIn(server.console, ROOT.accessKeyId, ROOT.secretAccessKey), { role: 'operator' });

@@ -84,12 +84,14 @@ t.test("the guide's command, first with a wrong password", { skip }, async (t) =
 });
 
 t.test('the questions', { skip }, async (t) => {
-  const [pool, hook] = [await TestPool.create(t, { name: 'nas', disks: 2, raw: true }), await startWebhook(t)];
+  const pool = await TestPool.create(t, { name: 'nas', disks: 2, raw: true });
+const hook = await startWebhook(t);
   const keyAlone = ['setup', 'nas', '--disk', ...pool.disks, '--key-file', 'key', '--no-alert', '--dry-run'];
   await t.rejects(pool.ostraka(keyAlone), /needs --encrypt/);
   const child = spawn('script', ['-qec', `"${process.execPath}" "${mainProgram}" setup ${NO_BOOT}`, '/dev/null'], { env: pool.env });
   const ended = once(child, 'close');
-  let [shown, read] = ['', 0];
+  let shown = '';
+let read = 0;
   child.stdout.setEncoding('utf8').on('data', (text: string) => (shown += text));
   for (const [question, answer] of [
     ['name of the pool [nas]', ''],

@@ -28,7 +28,8 @@ export class TestContext implements JobContext {
   }
 
   async checkpoint(): Promise<void> {
-    if (++this.checkpoints >= this.endAt) throw new JobEnded();
+    this.checkpoints++;
+if (this.checkpoints >= this.endAt) throw new JobEnded();
   }
 
   wanted(): boolean {

@@ -30,7 +30,8 @@ class Asked {
     const get = source.get.bind(source);
     const scan = source.scan.bind(source);
     const count = (rows: number): void => {
-      this.most = Math.max(this.most, (this.#rows += rows));
+      this.#rows += rows;
+this.most = Math.max(this.most, this.#rows);
     };
     source.get = (key) => {
       count(1);

@@ -300,7 +300,8 @@ t.test('times of an unlinked file that come after its last close, while it is be
 });
 
 t.test('a read between a commit and the answer of the index sees all of the commit', async (test) => {
-  let [begins, committed] = [async (): Promise<void> => undefined, async (): Promise<void> => undefined];
+  let begins = async (): Promise<void> => undefined;
+let committed = async (): Promise<void> => undefined;
   const slow = (index: IndexStore): IndexStore =>
     over(index, {
       transact: async (body, onCommit) => {
@@ -315,7 +316,8 @@ t.test('a read between a commit and the answer of the index sees all of the comm
     const { attributes, handle } = await namespace.create(ROOT, name, 0o644, O_RDWR, root);
     return { ino: attributes.ino, handle };
   };
-  const [from, to] = [await open('from'), await open('to')];
+  const from = await open('from');
+const to = await open('to');
   // With holes between them: so many extents that a reader asks for no more than it reads.
   for (const [{ ino, handle }, letter] of [
     [from, 'b'],

@@ -17,7 +17,8 @@ t.test('a deletion through S3 moves the keys that it no longer blocks', async (t
   for (const key of ['a', 'a/b', 'a/b/c', 'a//d', 'e/f/g', 'e']) await rig.put(key, key, { metadata: new Map([['meta.key', key]]) });
   await rig.put('a/', '');
   const describe = (): Promise<unknown[]> => Promise.all(['a/b', 'a/b/c', 'e'].map((key) => store.head(bucket, key)));
-  const [before, folder] = [await describe(), await store.head(bucket, 'a/')];
+  const before = await describe();
+const folder = await store.head(bucket, 'a/');
   await store.delete(bucket, 'a');
   await store.delete(bucket, 'e/f/g');
   await appears(rig, 'a/b');

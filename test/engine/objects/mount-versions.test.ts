@@ -122,7 +122,8 @@ t.test('what would change keys without leaving versions is refused', async (t) =
   const rig = await VersionRig.open(t);
   const { namespace, bucket } = rig;
   await rig.write('d/f', 'one');
-  const [folder, file] = [await rig.s3.existing('d'), await rig.s3.existing('d/f')];
+  const folder = await rig.s3.existing('d');
+const file = await rig.s3.existing('d/f');
   const linked = await writeFile(namespace, ROOT, 'linked', Buffer.from('x'));
   await namespace.link(linked, ROOT, 'second');
   await writeFile(namespace, (await namespace.mkdir(ROOT, 'tree', 0o755, root)).ino, 'f', Buffer.from('x'));

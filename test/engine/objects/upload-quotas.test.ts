@@ -48,7 +48,8 @@ async function restart(t: Test, { pool }: BucketRig, entries = pool.log.entries.
 t.test('parts are no inodes, but the object and its directories are', async (t) => {
   const rig = await BucketRig.open(t);
   await limit(rig, { inodesMax: 3 });
-  const [deep, flat] = [await start(rig, 'a/b/c', 5), await start(rig, 'a/b', 5)];
+  const deep = await start(rig, 'a/b/c', 5);
+const flat = await start(rig, 'a/b', 5);
   t.strictSame(usage(rig), { bytes: 100_000, inodes: 1 });
   t.equal((await rig.pool.namespace.statfs(rig.bucket.directory)).filesFree, 2);
   t.strictSame([await complete(rig, deep), await complete(rig, flat)], ['EDQUOT', 'none']);
@@ -113,7 +114,8 @@ t.test('the totals follow each change, and are not counted again without one', a
   const rig = await BucketRig.open(t);
   const totals = async (): Promise<unknown> => (await rig.store.uploads.totals()).get(rig.bucket.directory);
   t.equal(await totals(), undefined);
-  const [first, second] = [await start(rig, 'b', 2), await start(rig, 'a', 1)];
+  const first = await start(rig, 'b', 2);
+const second = await start(rig, 'a', 1);
   t.strictSame(await totals(), { count: 2, bytes: 30_000, oldestMs: toMs(first.upload.created) });
   const scanned = countScanned(rig.pool.working);
   await totals();

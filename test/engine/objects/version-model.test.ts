@@ -81,12 +81,14 @@ class Run {
         if (content !== MARKER) this.model.add(key, content);
       }),
     async () => {
-      const [path, content] = [this.pick(PATHS), this.content()];
+      const path = this.pick(PATHS);
+const content = this.content();
       await this.rig.write(path, content);
       this.model.add(path, content);
     },
     async () => {
-      const [path, content] = [this.pick(PATHS), this.content()];
+      const path = this.pick(PATHS);
+const content = this.content();
       await this.rig.write('.temporary', content);
       await this.rig.rename('.temporary', path);
       this.model.add(path, content);
@@ -147,7 +149,8 @@ class Run {
     for (const [index, { key, version }] of wanted.entries()) {
       const isNew = version.id === undefined;
       const id = versions[index]?.version;
-      deepStrictEqual(id, (version.id ??= id ?? 0));
+      version.id ??= id ?? 0;
+deepStrictEqual(id, version.id);
       if (isNew || readsAll) deepStrictEqual((await this.rig.read(key, id)) ?? MARKER, version.content);
     }
     deepStrictEqual(await this.rig.s3.list(), KEYS.filter((key) => this.model.current(key) !== undefined).sort(byBytes));

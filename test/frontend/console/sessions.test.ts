@@ -15,7 +15,8 @@ function rig() {
 
 t.test('links and sessions expire', async (t) => {
   const { time, sessions, link } = rig();
-  const [early, late] = [link(), link()];
+  const early = link();
+const late = link();
   time.seconds += LINK_SECONDS - 1;
   const cookie = sessions.signIn(early)?.cookie ?? '';
   time.seconds++;

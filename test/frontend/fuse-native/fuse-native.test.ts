@@ -71,7 +71,8 @@ t.test('the modification time is taken from the record, or nothing is set', asyn
 
 t.test('open files: numbers, and inodes in use', async (t) => {
   const files = new OpenFiles();
-  const [one, two] = [files.add({ ino: 5, handle: 50 }), files.add({ ino: 5, handle: 51 })];
+  const one = files.add({ ino: 5, handle: 50 });
+const two = files.add({ ino: 5, handle: 51 });
   t.not(one, 0, 'none, to the package');
   t.same(files.get(two), { ino: 5, handle: 51 });
   files.take(one);
@@ -92,7 +93,8 @@ t.test('paths follow renames, removals and links', async (t) => {
     return ino;
   };
   const rename = async (from: string, to: string): Promise<void> => {
-    const [source, target] = [await paths.place(from), await paths.newPlace(to)];
+    const source = await paths.place(from);
+const target = await paths.newPlace(to);
     await namespace.rename(source.parent, source.name, target.parent, target.name, { noReplace: false, exchange: false }, caller);
     paths.changed(source, target);
   };
@@ -112,7 +114,8 @@ t.test('paths follow renames, removals and links', async (t) => {
   t.equal(await code(paths.newPlace('/\uFFFD')), 'EILSEQ');
 
   const handle = await namespace.open(other, 0, caller);
-  const [from, to] = [await paths.place('/z/b/f'), await paths.place('/z/b/.fuse_hidden0000000500000001')];
+  const from = await paths.place('/z/b/f');
+const to = await paths.place('/z/b/.fuse_hidden0000000500000001');
   t.ok(paths.hides(from, to));
   t.notOk(paths.hides(from, await paths.place('/.fuse_hidden0000000500000001')), 'libfuse stays in the folder');
   await paths.hide(from, to);

@@ -271,8 +271,10 @@ t.test('folders are not opened, and the kernel is told of those that have anothe
   const dropPages = async (ino: number): Promise<void> => void dropped.push(ino);
   const { send } = bench(namespace, { dropPages });
   const who = { uid: 0, gid: 0, pid: 0 };
-  const [a, b] = [await namespace.mkdir(1, 'a', 0o755, who), await namespace.mkdir(1, 'b', 0o755, who)];
-  const [inA, inB] = [await namespace.mkdir(a.ino, 'x', 0o755, who), await namespace.mkdir(b.ino, 'x', 0o755, who)];
+  const a = await namespace.mkdir(1, 'a', 0o755, who);
+const b = await namespace.mkdir(1, 'b', 0o755, who);
+  const inA = await namespace.mkdir(a.ino, 'x', 0o755, who);
+const inB = await namespace.mkdir(b.ino, 'x', 0o755, who);
   t.equal(errno((await send(message(Opcode.OPENDIR, 1, Buffer.alloc(8))))[0]), 38, 'ENOSYS');
   const rename = async (parent: number, from: string, newParent: number, to: string, flags = 0): Promise<number> =>
     errno((await send(message(Opcode.RENAME2, parent, Buffer.concat([words(newParent, 0, flags, 0), name(from), name(to)]))))[0]);

@@ -198,10 +198,8 @@ for (const [kernel, options] of [
     for (const name of ['empty', 'full']) await fs.mkdir(daemon.at(name));
     await fs.writeFile(daemon.at('full/file'), 'in it');
     const there = async (name: string): Promise<boolean> => (await code(fs.stat(daemon.at(name)))) === 'done';
-    const [before, after] = [
-      ['gone', 'old', 'empty', 'full/file'],
-      ['new', 'file', 'folder', 'moved/file'],
-    ];
+    const before = ['gone', 'old', 'empty', 'full/file'];
+const after = ['new', 'file', 'folder', 'moved/file'];
     for (const name of before) t.ok(await there(name), name);
     for (const name of after) t.notOk(await there(name), name);
     await daemon.ask('refuseNames');

@@ -111,7 +111,9 @@ t.test('sparse files, truncation, appending, mmap writes', { skip }, async (t) =
 
 t.test('names: renames over what is there, hard links, symbolic links, unlinked open files', { skip }, async (t) => {
   const daemon = await MemoryDaemon.start(t);
-  const [a, b, c] = [daemon.at('a'), daemon.at('b'), daemon.at('c')];
+  const a = daemon.at('a');
+const b = daemon.at('b');
+const c = daemon.at('c');
   await fs.writeFile(a, 'a');
   await fs.writeFile(b, 'b');
   const open = await fs.open(b, 'r');

@@ -13,7 +13,8 @@ import { readSource } from '../../support/sources.js';
 import { digests, randomFile } from '../../support/tree.js';
 
 t.test('the guide leads from a first backup to a restore on a new machine', { skip: lacksSshd || lacksS3Program('minio') }, async (t) => {
-  const [copying, restoring] = [await readSource('docs/guides/backups.md'), await readSource('docs/guides/restore.md')];
+  const copying = await readSource('docs/guides/backups.md');
+const restoring = await readSource('docs/guides/restore.md');
   const text = copying.text.replace('## To another pool', () => restoring.text);
   const blocks = [...text.matchAll(/^```sh\n# On (.*)\n([^]*?)^```/gm)];
   t.equal(blocks.length, text.match(/^```sh/gm)?.length, 'each block names its machine');
@@ -21,7 +22,8 @@ t.test('the guide leads from a first backup to a restore on a new machine', { sk
   const nas = await TestPool.create(t, { name: 'photos' });
   const vault = await TestPool.create(t, { name: 'tank', disks: 3, encrypt: true });
   const fresh = await TestPool.create(t, { name: 'photos', disks: 3, raw: true });
-  const [vaultSshd, nasSshd] = [await TestSshd.start(t, vault.env), await TestSshd.start(t, nas.env)];
+  const vaultSshd = await TestSshd.start(t, vault.env);
+const nasSshd = await TestSshd.start(t, nas.env);
   vaultSshd.admit(nas.env);
   nasSshd.admit(vault.env);
   await Promise.all([nas.mount(), vault.mount()]);

@@ -32,7 +32,8 @@ class Backup {
   ) {}
 
   static async add(pool: TestPool, bucket: string, prefix: string, ...more: readonly string[]): Promise<Backup> {
-    const [address, keyFile] = [store().address(prefix).replace(BUCKET, bucket), join(pool.root, 'backup.key')];
+    const address = store().address(prefix).replace(BUCKET, bucket);
+const keyFile = join(pool.root, 'backup.key');
     await writeFile(keyFile, randomBytes(64), { mode: 0o600 });
     const key = more.includes('--unencrypted') ? [] : ['--backup-key-file', keyFile];
     await pool.ostraka(['backup', 'add', pool.name, 'cloud', '--to', address, ...key, ...more]);
@@ -66,7 +67,8 @@ async function mountedPool(test: Parameters<typeof TestPool.create>[0], name: st
 const versionsIn = (Bucket: string) => store().withClient((client) => client.send(new s3.ListObjectVersionsCommand({ Bucket })));
 
 t.test('a real tree restores equal, and the store shows nothing of it', { skip }, async (t) => {
-  const [nas, fresh] = [await mountedPool(t, 'nas'), await mountedPool(t, 'fresh')];
+  const nas = await mountedPool(t, 'nas');
+const fresh = await mountedPool(t, 'fresh');
   const trees = { include: '/usr/include/linux', typescript: join(packageRoot, 'node_modules/typescript'), node: process.execPath };
   for (const [name, path] of Object.entries(trees)) await run('cp', ['-aH', path, nas.at(name)], { limitMs: 400_000 });
   const backup = await Backup.add(nas, BUCKET, 'real');
@@ -145,7 +147,8 @@ t.test('Object Lock keeps every point when all objects are overwritten and delet
       new s3.PutObjectLockConfigurationCommand({ Bucket, ObjectLockConfiguration: { ObjectLockEnabled: 'Enabled', Rule } }),
     );
   });
-  const [nas, fresh] = [await mountedPool(t, 'nas'), await mountedPool(t, 'fresh')];
+  const nas = await mountedPool(t, 'nas');
+const fresh = await mountedPool(t, 'fresh');
   const backup = await Backup.add(nas, Bucket, 'nas', '--keep', 'yearly=1');
   const states: Map<string, string>[] = [];
   let notes: readonly string[] = [];
@@ -206,8 +209,10 @@ async function describeBucket(client: s3.S3Client, Bucket: string): Promise<{ ve
 }
 
 t.test('a bucket restores with its versions, ETags, checksums and locks', { skip }, async (t) => {
-  const [nas, fresh] = [await S3Pool.create(t, { name: 'nas', disks: 3 }), await TestPool.create(t, { name: 'fresh', disks: 4 })];
-  const [{ client }, Bucket] = [nas, 'papers'];
+  const nas = await S3Pool.create(t, { name: 'nas', disks: 3 });
+const fresh = await TestPool.create(t, { name: 'fresh', disks: 4 });
+  const { client } = nas;
+const Bucket = 'papers';
   await client.send(new s3.CreateBucketCommand({ Bucket, ObjectLockEnabledForBucket: true }));
   await client.send(new s3.PutBucketTaggingCommand({ Bucket, Tagging: { TagSet: [{ Key: 'team', Value: 'law' }] } }));
   const put = (Key: string, more: Partial<s3.PutObjectCommandInput> = {}) =>

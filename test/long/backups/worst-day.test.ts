@@ -14,13 +14,15 @@ import { isClean, skip } from './rig.js';
 const limitMs = 900_000;
 
 function flipped(bytes: Uint8Array = new Uint8Array()): Buffer {
-  const [copy, at] = [Buffer.from(bytes), randomInt(bytes.length)];
+  const copy = Buffer.from(bytes);
+const at = randomInt(bytes.length);
   copy.writeUInt8(copy.readUInt8(at) ^ (1 << randomInt(8)), at);
   return copy;
 }
 
 t.test('the recovery sheet alone restores a store in which every pack is damaged', { skip, timeout: 2 * limitMs }, async (t) => {
-  const [store, nas] = [await TestStore.create(t, { kind: 'minio' }), await TestPool.create(t, { name: 'photos' })];
+  const store = await TestStore.create(t, { kind: 'minio' });
+const nas = await TestPool.create(t, { name: 'photos' });
   const [tree, usb, keyFile] = ['tree', 'usb', 'backup.key'].map((name) => join(store.folder, name)) as [string, string, string];
   await writeFile(keyFile, `${randomBytes(32).toString('base64')}\n`, { mode: 0o600 });
   await nas.mount();
@@ -39,7 +41,8 @@ t.test('the recovery sheet alone restores a store in which every pack is damaged
   }
 
   const isPack = (key: string): boolean => /packs\/\w+\//.test(key);
-  const [files, keys] = [(await readdir(usb, { recursive: true })).filter(isPack), [...(await store.objects()).keys()].filter(isPack)];
+  const files = (await readdir(usb, { recursive: true })).filter(isPack);
+const keys = [...(await store.objects()).keys()].filter(isPack);
   for (const name of files) await writeFile(join(usb, name), flipped(await readFile(join(usb, name))));
   await store.withClient(async (client) => {
     for (const Key of keys) {

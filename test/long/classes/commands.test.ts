@@ -28,7 +28,8 @@ t.test('a tree moves to another class while the pool is in use', async (t) => {
   await run('cp', ['-a', '/usr/include/asm-generic', pool.at('old/small')]);
   await pool.ostraka(['snapshot', 'create', name, 'before']);
   const file = pool.at('old/deep/f3');
-  const [want, { ctimeMs }] = [await digests(pool.at('old')), await stat(file)];
+  const want = await digests(pool.at('old'));
+const { ctimeMs } = await stat(file);
 
   await pool.ostraka(['class', 'define', name, 'STANDARD', '--code', '3+1', '--watch']);
   t.match(await pool.json(['where', file]), { class: 'STANDARD', blobs: [{ code: '3+1' }] });

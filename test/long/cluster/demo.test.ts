@@ -45,7 +45,8 @@ t.test('the demo', async (t) => {
     };
     return { demo, clients, stop };
   };
-  const [object, Body] = [{ Bucket: 'demo', Key: 'kept' }, 'x'.repeat(200_000)];
+  const object = { Bucket: 'demo', Key: 'kept' };
+const Body = 'x'.repeat(200_000);
   const first = await start();
   await first.clients[0]?.send(new PutObjectCommand({ ...object, Body }));
   t.equal((await fetch(new URL('/healthz', first.demo.console))).status, 200);

@@ -53,7 +53,8 @@ void t.test("etcd's size stays bounded", { skip: lacksEtcd(), timeout: 1_100_000
   );
   const known = Buffer.from('known');
   await putObject(pool, 'first', known);
-  const [cpuBefore, etcdBefore] = [cpuSeconds(), await etcdCpuSeconds(etcd)];
+  const cpuBefore = cpuSeconds();
+const etcdBefore = await etcdCpuSeconds(etcd);
   const sizes: number[] = [];
   for (let round = 0; round < 10; round++) {
     await write(pool, OBJECTS / 10, WRITERS, 16);
@@ -64,7 +65,8 @@ void t.test("etcd's size stays bounded", { skip: lacksEtcd(), timeout: 1_100_000
   t.comment(
     `for each object of 16 bytes: ${Math.round(logBytes / OBJECTS)} bytes of log, ${(transactions / OBJECTS).toFixed(3)} transactions`,
   );
-  const [own, ofEtcd] = [cpuSeconds() - cpuBefore, (await etcdCpuSeconds(etcd)) - etcdBefore];
+  const own = cpuSeconds() - cpuBefore;
+const ofEtcd = (await etcdCpuSeconds(etcd)) - etcdBefore;
   t.comment(
     `CPU time with ${WRITERS} writers: ${own.toFixed(1)} s in the leader, ${ofEtcd.toFixed(1)} s in etcd, for ${transactions} transactions`,
   );
@@ -98,7 +100,8 @@ void t.test("etcd's size stays bounded", { skip: lacksEtcd(), timeout: 1_100_000
 });
 
 void t.test('an object with shards of its own takes one transaction', { skip: lacksEtcd(), timeout: 600_000 }, async (t) => {
-  const [count, etcd] = [500, await TestEtcd.start(t)];
+  const count = 500;
+const etcd = await TestEtcd.start(t);
   const partition = await TestPartition.create(t, etcd);
   let transactions = 0;
   const pool = await partition.lead(

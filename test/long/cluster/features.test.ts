@@ -11,7 +11,8 @@ import { assuming, callSts } from '../../frontend/s3/sts/fixture.js';
 import type { BucketReport } from '../../../src/admin/buckets/reports.js';
 
 const BUCKETS = ['salaries', 'invoices'] as const;
-const [PART, TAIL] = [bytesOf(5 << 20), bytesOf(1000)];
+const PART = bytesOf(5 << 20);
+const TAIL = bytesOf(1000);
 
 async function get(s3: S3, Bucket: string, Key: string, more = {}): Promise<Buffer> {
   return Buffer.from((await (await s3.getObject({ Bucket, Key, ...more })).Body?.transformToByteArray()) ?? []);
@@ -64,7 +65,8 @@ async function underLoad(clients: readonly S3[], during: () => Promise<void>): P
   const series = loads++;
   const state = { running: true, failures: [] as string[], rounds: 0 };
   const workers = [10, 10, 100_000, 1_500_000].map(async (size, worker) => {
-    const [s3, Body] = [clients[worker % 2] as S3, bytesOf(size)];
+    const s3 = clients[worker % 2] as S3;
+const Body = bytesOf(size);
     const [from, into] = worker < 2 ? BUCKETS : [BUCKETS[1], BUCKETS[0]];
     for (let round = 0; state.running && round < 2000; round++, state.rounds++)
       try {
@@ -85,7 +87,8 @@ async function underLoad(clients: readonly S3[], during: () => Promise<void>): P
 t.test('the features of a pool work in a cluster', { skip: lacksEtcd() }, async (t) => {
   const cluster = await EncryptedCluster.start(t);
   const admin = await cluster.createKey('admin', '--admin');
-  const [leader, follower] = [cluster.client('one', admin), cluster.client('two', admin)];
+  const leader = cluster.client('one', admin);
+const follower = cluster.client('two', admin);
   await follower.createBucket({ Bucket: BUCKETS[0], ObjectLockEnabledForBucket: true });
   await cluster.json('two', 'bucket', 'create', NAME, BUCKETS[1], '--object-lock', '--owner', 'admin');
   const listed = await cluster.json<BucketReport[]>('two', 'bucket', 'list', NAME);

@@ -16,11 +16,13 @@ import { Hook } from '../targets/rig.js';
 const LIMIT_MS = 200_000;
 
 void t.test('a cluster grows from one partition to three', { skip: lacksEtcd(), timeout: 1_100_000 }, async (t) => {
-  const [{ root }, hook] = [await TestPool.create(t, { disks: 0, raw: true }), await Hook.start(t)];
+  const { root } = await TestPool.create(t, { disks: 0, raw: true });
+const hook = await Hook.start(t);
   const key = ['--key-file', join(root, 'key')];
   await writeFile(join(root, 'key'), randomBytes(256), { mode: 0o600 });
   const { etcd, store, nodes } = await loopbackCluster(t, 2, ['--lease', '15', '--encrypt', ...key]);
-  const [one, two] = [must(nodes[0], 'it has joined'), must(nodes[1], 'it has joined')];
+  const one = must(nodes[0], 'it has joined');
+const two = must(nodes[1], 'it has joined');
   const add = (...more: string[]): Promise<unknown> => two.json('cluster', 'partition', 'add', CLUSTER, ...key, ...more);
   const storesOf = async (pool: string): Promise<string[]> =>
     (await one.json<StatusReport>('status', pool)).disks.map(({ number, path, zone }) =>

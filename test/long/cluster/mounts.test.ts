@@ -89,7 +89,8 @@ void t.test('mounts on two nodes', { skip, timeout: 1_800_000 }, async (t) => {
   });
 
   await t.test('when the leader is killed, what it acknowledged is kept, and a writer learns of the rest', async (t) => {
-    const [synced, unsynced] = [await open(at(b, 'synced'), 'w'), await open(at(b, 'unsynced'), 'w')];
+    const synced = await open(at(b, 'synced'), 'w');
+const unsynced = await open(at(b, 'unsynced'), 'w');
     await synced.writeFile(large);
     await synced.sync();
     // Starting a command closes a copy of each descriptor, which would save the write.

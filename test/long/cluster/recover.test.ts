@@ -17,8 +17,11 @@ void t.test('a cluster is maintained, and recovered twice', { skip: lacksEtcd(),
   const root = await mkdtemp(join(tmpdir(), 'ostraka-recover-'));
   leaveNothing(root);
   const [etcd, store] = await Promise.all([TestEtcd.start(t), TestStore.create(t)]);
-  const [first, second] = [new LoopbackNode(root, 'first'), new LoopbackNode(root, 'second')];
-  const [firstKey, secondKey, exported] = [join(root, 'first.key'), join(root, 'second.key'), join(first.folder, 'export')];
+  const first = new LoopbackNode(root, 'first');
+const second = new LoopbackNode(root, 'second');
+  const firstKey = join(root, 'first.key');
+const secondKey = join(root, 'second.key');
+const exported = join(first.folder, 'export');
   for (const node of [first, second]) t.teardown(() => killAllIn(node.folder));
   for (const file of [firstKey, secondKey]) await writeFile(file, randomBytes(256), { mode: 0o600 });
   await mkdir(dirname(exported));

@@ -71,7 +71,8 @@ t.test('three of four nodes hold a replica', { ...options }, async (t) => {
 t.test('a leader keeps its replica through power cuts under load', { ...options }, async (t) => {
   const disk = await TestPool.create(t, { disks: 1, loopBytes: 128 << 20, raw: true });
   const node = must((await loopbackCluster(t, 1)).nodes[0], 'there is one');
-  const [state, onDisk] = [join(node.folder, 'state'), join(must(disk.disks[0], 'there is one'), 'state')];
+  const state = join(node.folder, 'state');
+const onDisk = join(must(disk.disks[0], 'there is one'), 'state');
   const writer = await Writer.create(t, node, ['photos']);
   await node.ostraka(['stop', CLUSTER]);
   await run('mv', [state, onDisk]);

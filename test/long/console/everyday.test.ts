@@ -13,7 +13,8 @@ import { run } from '../../support/run.js';
 import { S3Pool } from '../../support/s3-pool.js';
 
 await t.test('everyday work', { ...needsChromium, timeout: 600_000 }, async (t) => {
-  const [pool, vault] = [await TestPool.create(t, { disks: 3 }), await TestPool.create(t, { disks: 3 })];
+  const pool = await TestPool.create(t, { disks: 3 });
+const vault = await TestPool.create(t, { disks: 3 });
   if (lacksSshd === false) (await TestSshd.start(t, vault.env)).admit(pool.env);
   await pool.mount();
   for (const folder of ['inbox', 'archive/2031']) await mkdir(pool.at(folder), { recursive: true });
@@ -109,7 +110,8 @@ await t.test('everyday work', { ...needsChromium, timeout: 600_000 }, async (t) 
   });
 
   await t.test("another pool's backup takes its key, and its damage is never shown as a success", async (t) => {
-    const [old, usb] = [await TestPool.create(t, { disks: 3 }), join(pool.root, 'usb')];
+    const old = await TestPool.create(t, { disks: 3 });
+const usb = join(pool.root, 'usb');
     await old.mount();
     await writeFile(old.at('film'), randomBytes(3 * MiB));
     await writeFile(join(old.root, 'key'), 'correct horse\n', { mode: 0o600 });

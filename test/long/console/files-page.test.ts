@@ -16,7 +16,8 @@ await t.test('the Files page', needsChromium, async (t) => {
   const s3 = await S3Pool.create(t);
   const { pool, client } = s3;
   const rig = await ConsoleRig.create(t, pool);
-  const [big, Bucket] = [randomBytes(9 * MiB), 'docs'];
+  const big = randomBytes(9 * MiB);
+const Bucket = 'docs';
   await client.send(new CreateBucketCommand({ Bucket }));
   await mkdir(pool.scratch(), { recursive: true });
   await writeFile(pool.scratch('big.bin'), big);

@@ -41,7 +41,8 @@ await t.test('the Files page', needsChromium, async (t) => {
   const { pool, client } = s3;
   const rig = await ConsoleRig.create(t, pool);
   const page = await rig.operator(t);
-  const [big, Bucket] = [randomBytes(9 * MiB), 'docs'];
+  const big = randomBytes(9 * MiB);
+const Bucket = 'docs';
   const text = (path: string): Promise<string> => readFile(pool.at(path), 'utf8');
   await client.send(new CreateBucketCommand({ Bucket }));
   await client.send(new PutBucketVersioningCommand({ Bucket, VersioningConfiguration: { Status: 'Enabled' } }));

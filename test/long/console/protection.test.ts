@@ -106,7 +106,8 @@ async function dismissTheRest(t: Test, page: Page): Promise<void> {
 
 for (const [device, viewport] of Object.entries(VIEWPORTS))
   await t.test(`on a ${device}`, { skip: needsChromium.skip || (await lacksMailServer()), timeout: 600_000 }, async (t) => {
-    const [pool, photo] = [await TestPool.create(t, { disks: 3 }), randomBytes(300_000)];
+    const pool = await TestPool.create(t, { disks: 3 });
+const photo = randomBytes(300_000);
     await pool.mount();
     await mkdir(pool.at('photos/summer'), { recursive: true });
     await writeFile(pool.at('photos/summer/beach.jpg'), photo);

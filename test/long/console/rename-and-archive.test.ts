@@ -80,10 +80,11 @@ await t.test('an archive has the files, the empty folders and the links, also in
   await chmod(pool.at('tree/deep/big'), 0o4700);
   await symlink('../b', pool.at('tree/link'));
   await run('mkfifo', [pool.at('tree/pipe')]);
-  const [folder, small] = [`40755 ${digest('')}`, `100644 ${digest('x')}`];
+  const folder = `40755 ${digest('')}`;
+const small = `100644 ${digest('x')}`;
   const expected = {
-    ...{ 'deep/': folder, 'empty/': folder, 'deep/big': `100700 ${digest(big)}`, nothing: `100644 ${digest('')}` },
-    ...{ 'ü%FF': small, '..%5Cevil': small, 'C%3Ax': small, link: `120777 ${digest('../b')}` },
+    'deep/': folder, 'empty/': folder, 'deep/big': `100700 ${digest(big)}`, nothing: `100644 ${digest('')}`,
+    'ü%FF': small, '..%5Cevil': small, 'C%3Ax': small, link: `120777 ${digest('../b')}`,
   };
   t.same(await members(await files.archive('tree', {}, { range: 'bytes=5-' })), expected);
   await files.control({ verb: 'snapshot-create', name: 'before' });
@@ -114,7 +115,8 @@ await t.test('a file above 4 GiB needs little memory, and abandoned downloads fr
   const before = (await pool.memory()).peakBytes;
   const { body } = await begin();
   // The copy keeps the holes, so that the test needs no space for them.
-  const [copy, zeros] = [await open(pool.scratch('huge.zip'), 'w'), Buffer.alloc(MiB)];
+  const copy = await open(pool.scratch('huge.zip'), 'w');
+const zeros = Buffer.alloc(MiB);
   let at = 0;
   for await (const piece of body as AsyncIterable<Uint8Array>) {
     if (!zeros.subarray(0, piece.length).equals(piece)) await copy.write(piece, 0, piece.length, at);

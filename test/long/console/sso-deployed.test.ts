@@ -25,7 +25,8 @@ async function exchange({ endpoint }: S3Pool, token: string): Promise<StsReply> 
 
 /** Returns the proxy's origin. */
 async function startProxy(t: Test, folder: string, upstream: URL): Promise<string> {
-  const [key, cert] = [join(folder, 'proxy-key'), join(folder, 'proxy-cert')];
+  const key = join(folder, 'proxy-key');
+const cert = join(folder, 'proxy-cert');
   await run('openssl', ['req', '-x509', '-newkey', 'rsa:2048', '-nodes', '-subj', '/CN=proxy', '-keyout', key, '-out', cert]);
   const server = createServer({ key: await readFile(key), cert: await readFile(cert) }, (incoming, response) => {
     const headers = { ...incoming.headers, 'x-forwarded-proto': 'https', 'x-forwarded-for': '127.0.0.1' };

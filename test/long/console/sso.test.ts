@@ -87,7 +87,8 @@ async function refusals(t: Test, { open, idp, ostraka }: Scene): Promise<void> {
   await signInAs(stranger, 'mallory');
   await see(stranger, 'no group and no policy');
   // The first browser forgets its flow, so its code stays unused.
-  const [first, second] = [await open(t), await open(t)];
+  const first = await open(t);
+const second = await open(t);
   await first.addInitScript("localStorage.removeItem('ostraka-flow')");
   const [callback] = await Promise.all([first.waitForRequest(/\/sso\/callback\?code=/), signInAs(first, 'olga')]);
   await see(first, 'not begun in this browser');
@@ -115,7 +116,9 @@ async function refusals(t: Test, { open, idp, ostraka }: Scene): Promise<void> {
 
 async function tokenFiles(t: Test, { s3, idp, ostraka }: Scene): Promise<void> {
   await mkdir(s3.pool.scratch(), { recursive: true });
-  const [tokenFile, trustFile, configFile] = [s3.pool.scratch('token'), s3.pool.scratch('trust'), s3.pool.scratch('config')];
+  const tokenFile = s3.pool.scratch('token');
+const trustFile = s3.pool.scratch('trust');
+const configFile = s3.pool.scratch('config');
   const { arn } = JSON.parse(await ostraka('sso', 'set', 'corp', '--label', 'corp', '--json')) as ProviderReport;
   const Condition = { StringEquals: { [`${new URL(idp.issuer).host}:sub`]: 'id-of-alice' } };
   await writeFile(

@@ -61,10 +61,10 @@ class Server {
       OSTRAKA_CONSOLE: '127.0.0.1:0',
     };
     await this.engine.podman([
-      ...['run', '-d', '--pull=never', '--network=host', '--passwd=false', `--name=${this.name}`, `--hostname=${this.name}`],
-      ...[...strict, ...this.options, ...Object.entries(env).map(([name, value]) => `--env=${name}=${value}`)],
+      'run', '-d', '--pull=never', '--network=host', '--passwd=false', `--name=${this.name}`, `--hostname=${this.name}`,
+      ...strict, ...this.options, ...Object.entries(env).map(([name, value]) => `--env=${name}=${value}`),
       ...Object.entries(this.volumes).flatMap(([at, from]) => (forgotten.includes(at) ? [] : [`--volume=${from}:${at}`])),
-      ...[IMAGE, 'server', ...Object.keys(this.volumes), '--bucket', 'load'],
+      IMAGE, 'server', ...Object.keys(this.volumes), '--bucket', 'load',
     ]);
   }
 
@@ -133,13 +133,16 @@ type Acknowledged = Map<string, string>;
 
 /** Writes and deletes through eight connections, and kills the container while they go on. */
 async function killUnderLoad(server: Server, acknowledged: Acknowledged): Promise<number> {
-  const [client, enough] = [server.client(), acknowledged.size + 150];
+  const client = server.client();
+const enough = acknowledged.size + 150;
   let next = 0;
   let killed: Promise<number> | undefined;
   const write = async (): Promise<void> => {
     while (next < 100_000) {
-      const [at, Bucket] = [next++, 'load'];
-      const [Key, Body] = [`${server.name}/${at}`, randomBytes(SIZES[at % SIZES.length] ?? 0)];
+      const at = next++;
+const Bucket = 'load';
+      const Key = `${server.name}/${at}`;
+const Body = randomBytes(SIZES[at % SIZES.length] ?? 0);
       await client.send(new PutObjectCommand({ Bucket, Key, Body }));
       if (at % 10 === 9) await client.send(new DeleteObjectCommand({ Bucket, Key }));
       acknowledged.set(Key, at % 10 === 9 ? 'NoSuchKey' : md5(Body));
@@ -215,9 +218,11 @@ t.test('the image', { skip: await lacksEngine() }, async (t) => {
     ['six named volumes, and root without capabilities', 'six', named('six', 6), ['--user=0']],
   ] as const)
     await t.test(`a killed container is replaced: ${what}`, async (t) => {
-      const [server, acknowledged] = [new Server(t, engine, label, volumes, options), new Map<string, string>()];
+      const server = new Server(t, engine, label, volumes, options);
+const acknowledged = new Map<string, string>();
       await server.start();
-      const [{ pool_id }, alice] = [await server.status(), await administer(server)];
+      const { pool_id } = await server.status();
+const alice = await administer(server);
       for (let round = 0; round < 2; round++) {
         t.equal(await killUnderLoad(server, acknowledged), 137);
         await server.start();
@@ -229,9 +234,11 @@ t.test('the image', { skip: await lacksEngine() }, async (t) => {
     });
 
   await t.test('three volumes', async (t) => {
-    const [server, acknowledged] = [new Server(t, engine, 'three', named('three', 3)), new Map<string, string>()];
+    const server = new Server(t, engine, 'three', named('three', 3));
+const acknowledged = new Map<string, string>();
     await server.start();
-    const [{ pool_id }, alice] = [await server.status(), await administer(server)];
+    const { pool_id } = await server.status();
+const alice = await administer(server);
     const limits = 'grep -h CapEff /proc/1/status; cat /proc/1/comm; df --output=size /dev/shm; ls /dev/fuse; touch /tmp/a /run/a /data4/a';
     const { stdout } = await server.exec('sh', '-c', `exec 2>&1; ${limits}; true`);
     t.match(

@@ -25,7 +25,8 @@ t.test('idle disks', { skip }, async (t) => {
     return `${reads}/${writes}`;
   };
   // The pool and the file systems finish their work first.
-  let [last, quiet] = ['', 0];
+  let last = '';
+let quiet = 0;
   for (let round = 0; round < 6 * QUIET_ROUNDS && quiet < QUIET_ROUNDS; round++) {
     await writeFile('/proc/sys/vm/drop_caches', '3');
     await pool.status();

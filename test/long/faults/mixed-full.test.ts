@@ -16,7 +16,8 @@ await t.test('a full pool refuses writes and postpones a conversion, and loses n
     for (const bytes of [4 * MiB, 256 * KiB]) {
       const write = async (): Promise<void> => {
         for (let i = 0; i < 1000; i++) {
-          const [path, content] = [join(mixed.work, `${prefix}-${bytes}-${i}`), partlyCompressible(bytes)];
+          const path = join(mixed.work, `${prefix}-${bytes}-${i}`);
+const content = partlyCompressible(bytes);
           await writeFile(path, content, { flush: true });
           written.set(path, content);
         }

@@ -207,7 +207,8 @@ async function cutPower(t: Test, cuts: number, isMixed: boolean): Promise<void> 
   await pool.unmount();
 }
 
-const [mixedCuts, plainCuts] = [Math.floor(CUTS / 2), Math.ceil(CUTS / 2)];
+const mixedCuts = Math.floor(CUTS / 2);
+const plainCuts = Math.ceil(CUTS / 2);
 t.test(`${plainCuts} power cuts, two of five voters rotted after each`, (t) => cutPower(t, plainCuts, false));
 t.test(`${mixedCuts} more on an encrypted, compressed pool, during a conversion`, { skip: mixedCuts === 0 }, (t) =>
   cutPower(t, mixedCuts, true),

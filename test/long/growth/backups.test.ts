@@ -20,12 +20,11 @@ const LARGE = randomBytes(9_000_000);
 
 void t.test('a moved and a split bucket are restored', { skip: lacksEtcd(), timeout: 900_000 }, async (t) => {
   const { root } = await TestPool.create(t, { disks: 0, raw: true });
-  const [keyFile, stream] = [join(root, 'key'), join(root, 'stream')];
+  const keyFile = join(root, 'key');
+const stream = join(root, 'stream');
   await writeFile(keyFile, randomBytes(256), { mode: 0o600 });
-  const [key, backupKey] = [
-    ['--key-file', keyFile],
-    ['--backup-key-file', keyFile],
-  ];
+  const key = ['--key-file', keyFile];
+const backupKey = ['--backup-key-file', keyFile];
   const { etcd, store, nodes } = await loopbackCluster(t, 1, ['--lease', '15', '--partitions', '2', '--encrypt', ...key]);
   const node = must(nodes[0], 'it has joined');
   const at = ({ folder }: { folder: string }, ...words: string[]) =>
@@ -64,7 +63,8 @@ void t.test('a moved and a split bucket are restored', { skip: lacksEtcd(), time
   await at(node, 'bucket', 'split', CLUSTER, 'split', '--at', 'many/2', '--to', '1');
   t.match((await at(node, 'where', POOLS[1], '/moved/a-large')).stdout, /stored by partition 0/);
   await fill(1);
-  const [moved, split] = [await contents(client, 'moved'), await contents(client, 'split')];
+  const moved = await contents(client, 'moved');
+const split = await contents(client, 'split');
   for (const pool of POOLS) {
     t.match(await node.json('backup', 'run', pool, 'far'), { is_full: false });
     await at(node, 'backup', 'check', pool, 'far');
@@ -89,7 +89,8 @@ void t.test('a moved and a split bucket are restored', { skip: lacksEtcd(), time
   await at(node, 'stop', CLUSTER);
 
   await t.test('other pools restore them, and a migration joins the ranges', async (t) => {
-    const [first, second] = [await TestStore.create(t), await TestStore.create(t)];
+    const first = await TestStore.create(t);
+const second = await TestStore.create(t);
     const found = (place: TestStore, bucket: string) => place.withClient((other) => contents(other, bucket));
     for (const [place, pool] of [
       [first, POOLS[0]],

@@ -15,7 +15,8 @@ import { Writer } from '../../support/cluster/writer.js';
 import { until } from '../../support/pool.js';
 import { contents, LIMIT_MS } from '../targets/rig.js';
 
-const [Bucket, SECOND] = ['box', `${CLUSTER}.1`];
+const Bucket = 'box';
+const SECOND = `${CLUSTER}.1`;
 
 void t.test('a cluster survives every loss of stores that its status allows', { skip: lacksEtcd(), timeout: 1_500_000 }, async (t) => {
   const [etcd, store] = await Promise.all([TestEtcd.start(t), TestStore.create(t)]);
@@ -38,7 +39,8 @@ void t.test('a cluster survives every loss of stores that its status allows', { 
     '--partitions',
     '2',
   );
-  const [listen, peer] = [`127.0.0.1:${await freePort()}`, `https://127.0.0.1:${await freePort()}`];
+  const listen = `127.0.0.1:${await freePort()}`;
+const peer = `https://127.0.0.1:${await freePort()}`;
   await ostraka('cluster', 'join', CLUSTER, ...etcd.arguments, '--advertise', peer, '--listen', listen, '--node', node.name);
   node.endpoint = `http://${listen}`;
   await node.leads(1);

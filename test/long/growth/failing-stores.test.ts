@@ -14,7 +14,8 @@ import { until } from '../../support/pool.js';
 import { contents, LIMIT_MS } from '../targets/rig.js';
 
 const Bucket = 'logs';
-const [FULL, BROKEN] = [s3Error(507, 'XMinioStorageFull'), s3Error(500, 'InternalError')];
+const FULL = s3Error(507, 'XMinioStorageFull');
+const BROKEN = s3Error(500, 'InternalError');
 const SPLIT = ['split', CLUSTER, Bucket, '--at', '2', '--to', '1'];
 const moveTo = (partition: number): string[] => ['move', CLUSTER, Bucket, '--to', `${partition}`];
 /** Partition 0 stores all data. A case with a cause holds the move up until the stores work again. */
@@ -28,12 +29,14 @@ const CASES = [
 
 void t.test('moves with stores that fail', { skip: lacksEtcd(), timeout: 900_000 }, async (t) => {
   const [etcd, store] = await Promise.all([TestEtcd.start(t), TestStore.create(t)]);
-  const [proxy, node] = [await FaultyProxy.start(t, store.endpoint), new LoopbackNode(store.folder, 'node')];
+  const proxy = await FaultyProxy.start(t, store.endpoint);
+const node = new LoopbackNode(store.folder, 'node');
   const ostraka = (...words: string[]) => node.ostraka(words);
   const disks = ['a', 'b', 'c'].flatMap((zone) => ['--disk', store.address(zone, proxy.endpoint), '--zone', zone]);
   await mkdir(node.folder);
   await ostraka('cluster', 'init', CLUSTER, ...etcd.arguments, ...disks, '--code', '2+1', '--lease', '15', '--partitions', '2');
-  const [listen, peer] = [`127.0.0.1:${await freePort()}`, `https://127.0.0.1:${await freePort()}`];
+  const listen = `127.0.0.1:${await freePort()}`;
+const peer = `https://127.0.0.1:${await freePort()}`;
   await ostraka('cluster', 'join', CLUSTER, ...etcd.arguments, '--advertise', peer, '--listen', listen, '--node', node.name);
   node.endpoint = `http://${listen}`;
   await node.leads(1);

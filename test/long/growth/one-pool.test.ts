@@ -17,7 +17,8 @@ import { mainProgram } from '../../support/pool.js';
 import { run } from '../../support/run.js';
 
 const SEED = Number(process.env.OSTRAKA_SEED ?? 1);
-const [ROUNDS, REQUESTS] = [4, 40];
+const ROUNDS = 4;
+const REQUESTS = 40;
 const BUCKETS = ['plain', 'versioned'];
 /** Some of these are a file and a directory at once, are a directory alone, or cannot be a path. */
 const KEYS = [
@@ -66,11 +67,10 @@ void t.test('a cluster behaves as one pool', { skip: lacksEtcd(), timeout: 1_500
   const random = seededRandom(SEED);
   const pick = <T>(items: readonly T[]): T => items[random.below(items.length)] as T;
   const { store, nodes } = await loopbackCluster(t, 1, ['--lease', '30', '--partitions', '2']);
-  const [node, alone] = [must(nodes[0], 'it has joined'), await TestStore.create(t)];
-  const [cluster, single] = [
-    { pool: CLUSTER, folder: node.folder },
-    { pool: 'store', folder: alone.folder },
-  ];
+  const node = must(nodes[0], 'it has joined');
+const alone = await TestStore.create(t);
+  const cluster = { pool: CLUSTER, folder: node.folder };
+const single = { pool: 'store', folder: alone.folder };
   const both = async (words: (pool: string) => string[]): Promise<void> =>
     void (await Promise.all([cluster, single].map((each) => at(each, ...words(each.pool)))));
   const key = ['--backup-key-file', join(node.folder, 'backup-key')];
@@ -90,7 +90,9 @@ void t.test('a cluster behaves as one pool', { skip: lacksEtcd(), timeout: 1_500
 
   let serial = 0;
   const request = (): (() => object) => {
-    const [Bucket, Key, kind] = [pick(BUCKETS), pick(KEYS), random.below(10)];
+    const Bucket = pick(BUCKETS);
+const Key = pick(KEYS);
+const kind = random.below(10);
     if (kind < 2) return () => new s3.DeleteObjectCommand({ Bucket, Key });
     const Body = Buffer.from(random.bytes(Key.endsWith('/') ? 0 : pick([0, 100, 70_000, 1_500_000])));
     const more = { Metadata: { serial: String(++serial) }, ...(kind === 2 && Body.length > 0 && { StorageClass: 'PACKED' as never }) };
@@ -148,7 +150,8 @@ void t.test('a cluster behaves as one pool', { skip: lacksEtcd(), timeout: 1_500
 
   async function restoresAgree(what: string): Promise<void> {
     const fresh = await TestStore.create(t);
-    const [place, from] = [{ pool: 'store', folder: fresh.folder }, ['--from', store.address(`backup-${CLUSTER}`), ...key]];
+    const place = { pool: 'store', folder: fresh.folder };
+const from = ['--from', store.address(`backup-${CLUSTER}`), ...key];
     await at(place, 'backup', 'restore', 'store', ...from, '--into', 'all', '--exact');
     t.same(await fresh.withClient(everything), await alone.withClient(everything), `a single pool restores ${what}`);
     await at(place, 'check', 'store', '--data');

@@ -19,7 +19,8 @@ const POOLS = [CLUSTER, `${CLUSTER}.1`] as const;
 const LARGE = randomBytes(9_000_000);
 
 void t.test('a bucket is split, recovered and joined', { skip: lacksEtcd(), timeout: 1_100_000 }, async (t) => {
-  const [{ root }, hook] = [await TestPool.create(t, { disks: 0, raw: true }), await Hook.start(t)];
+  const { root } = await TestPool.create(t, { disks: 0, raw: true });
+const hook = await Hook.start(t);
   const key = ['--key-file', join(root, 'key')];
   await writeFile(join(root, 'key'), randomBytes(256), { mode: 0o600 });
   const { etcd, store, nodes } = await loopbackCluster(t, 1, ['--lease', '15', '--partitions', '2', '--encrypt', ...key]);

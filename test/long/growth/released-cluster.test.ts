@@ -75,7 +75,8 @@ async function expectOldObjects(t: Test, admin: S3, alice: S3, { Bucket, version
 
 /** Returns the content of the object. */
 async function finishUpload(s3: S3, { Bucket, UploadId }: OldBucket): Promise<string> {
-  const [upload, Body] = [{ Bucket, Key: 'unfinished', UploadId }, filled('part 1', Bucket, 5 * 2 ** 20)];
+  const upload = { Bucket, Key: 'unfinished', UploadId };
+const Body = filled('part 1', Bucket, 5 * 2 ** 20);
   await s3.uploadPart({ ...upload, PartNumber: 1, Body });
   const Parts = (await s3.listParts(upload)).Parts?.map(({ PartNumber, ETag }) => ({ PartNumber, ETag }));
   await s3.completeMultipartUpload({ ...upload, MultipartUpload: { Parts } });
@@ -85,7 +86,9 @@ async function finishUpload(s3: S3, { Bucket, UploadId }: OldBucket): Promise<st
 /** Starts a node of the cluster. Each `start` is that of a new machine. */
 async function open(t: Test, root: string, etcd: TestEtcd, name: string) {
   const { buckets, ...keys } = JSON.parse(await readFile(join(root, `${name}.json`), 'utf8')) as Answers;
-  const [admin, alice, node] = [clientOf(t, keys.admin), clientOf(t, keys.alice), new LoopbackNode(join(root, name), 'node1')];
+  const admin = clientOf(t, keys.admin);
+const alice = clientOf(t, keys.alice);
+const node = new LoopbackNode(join(root, name), 'node1');
   t.teardown(() => killAllIn(node.folder));
   const key = name === 'encrypted' ? ['--key-file', join(root, 'key')] : [];
   const start = async (): Promise<void> => {

@@ -94,7 +94,8 @@ void t.test('the name of a cluster', { skip: lacksEtcd(), timeout: 900_000 }, as
   await t.test('scheduled snapshots go together, although their names differ', async (t) => {
     const scheduled = async (pool: string): Promise<string | undefined> =>
       (await node.json<{ name: string; scheduled: boolean }[]>('snapshot', 'list', pool)).find((each) => each.scheduled)?.name;
-    const [first, last] = [await scheduled(`${CLUSTER}.0`), await scheduled(`${CLUSTER}.2`)];
+    const first = await scheduled(`${CLUSTER}.0`);
+const last = await scheduled(`${CLUSTER}.2`);
     t.not(first, last);
     await client.send(new s3.DeleteObjectsCommand({ Bucket: 'box', Delete: { Objects: [{ Key: 'a' }, { Key: 'z' }] } }));
     // Partition 2 is newer than that snapshot.

@@ -22,7 +22,8 @@ t.test('stores that lose data', { skip: lacksOwnNetwork || lacksEtcd(), timeout:
   const key = await machines.json<{ access_key: string; secret_key: string }>('h1', 'ostraka key create big alice');
   const client = new BenchClient(9000, { accessKeyId: key.access_key, secretAccessKey: key.secret_key }, machines.place('h1').address);
   t.teardown(() => client.close());
-  const [buckets, sample] = [['one', 'two'], { key: 'key', number: 1, bytes: 2 ** 21 }];
+  const buckets = ['one', 'two'];
+const sample = { key: 'key', number: 1, bytes: 2 ** 21 };
   for (const bucket of buckets) await client.createBucket(bucket).then(() => client.put(bucket, sample));
   const readAll = (): Promise<void> =>
     until('all is read', () => Promise.all(buckets.map((each) => client.get(each, sample))).then(Boolean), WAIT_MS);
@@ -32,7 +33,8 @@ t.test('stores that lose data', { skip: lacksOwnNetwork || lacksEtcd(), timeout:
   const damage = async (host: string): Promise<void> => {
     const folder = join(machines.folder(host), 'mnt/a/segments');
     for (const name of await readdir(folder)) {
-      const [content, file] = [await readFile(join(folder, name)), await open(join(folder, name), 'r+')];
+      const content = await readFile(join(folder, name));
+const file = await open(join(folder, name), 'r+');
       for (let at = 0; at + 2 ** 18 <= content.length; at += 2 ** 18)
         if (!content.subarray(at, at + 2 ** 18).includes(Buffer.alloc(8))) await file.write(randomBytes(64), 0, 64, at + 2 ** 17);
       await file.close();

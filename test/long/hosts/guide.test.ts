@@ -46,7 +46,9 @@ t.test('the guide', { skip: lacksOwnNetwork || lacksEtcd(), timeout: 3_000_000 }
     (each) => each.exec(printed)?.[1],
   );
   const client = (host: string): S3Client => s3ClientOf(`http://${machines.place(host).address}:9000`, { accessKeyId, secretAccessKey });
-  const [history, second, third] = [new History(), client('h2'), client('h3')];
+  const history = new History();
+const second = client('h2');
+const third = client('h3');
   t.ok(await history.write(client('h1'), 'photos/first', history.newValue(400_000)), 'the first PUT');
   t.match(
     (await status('h2')).hosts,

@@ -42,7 +42,8 @@ t.jobs = 2;
 for (const [name, make] of Object.entries(sources))
   t.test(`npm install -g from a ${name} gives a command that works`, { skip, buffered: true }, async (t) => {
     const home = await mkdtemp(join(scratch, 'user-'));
-    const [source, prefix] = [join(home, 'source'), join(home, 'prefix')];
+    const source = join(home, 'source');
+const prefix = join(home, 'prefix');
     await mkdir(source);
     const from = await make(source);
     // node-gyp would download the headers for better-sqlite3, and the test must work without a network.

@@ -24,7 +24,8 @@ const parent = join(
   v1 === undefined ? (/^0::(.*)$/m.exec(own)?.[1] ?? '') : `memory${v1}`,
   `ostraka-test-${process.pid}`,
 );
-const [group, limit] = [join(parent, 'daemon'), join(parent, v1 === undefined ? 'memory.max' : 'memory.limit_in_bytes')];
+const group = join(parent, 'daemon');
+const limit = join(parent, v1 === undefined ? 'memory.max' : 'memory.limit_in_bytes');
 await mkdir(group, { recursive: true }).catch(() => undefined);
 t.teardown(async () => {
   for (const path of [group, parent])

@@ -62,7 +62,8 @@ t.test('a migration into a cluster', { skip: lacksEtcd(), timeout: 900_000 }, as
   await old.withClient((theirs) => theirs.send(new CreateMultipartUploadCommand({ Bucket: 'second', Key: 'unfinished' })));
   await t.rejects(migrate(...source, '--watch'), /unfinished multipart uploads/, 'the other partition lists what it has left out');
 
-  const [other, Bucket] = [await ModelSource.start(t), 'ids'];
+  const other = await ModelSource.start(t);
+const Bucket = 'ids';
   const Objects = ['a', 'z'].map((Key) => ({ Key, VersionId: other.put(Bucket, Key, 'old') }));
   for (const { Key } of Objects) other.put(Bucket, Key, 'newer');
   await migrate('--from', other.endpoint, '--profile', old.profile, '--bucket', Bucket, '--watch');

@@ -7,7 +7,8 @@ import { TestPool } from '../../support/pool.js';
 import { S3Pool } from '../../support/s3-pool.js';
 
 t.test('the console shows the migrations', { ...needsChromium, timeout: 400_000 }, async (t) => {
-  const [old, pool] = [await S3Pool.create(t, { mounted: false, disks: 3 }), await TestPool.create(t)];
+  const old = await S3Pool.create(t, { mounted: false, disks: 3 });
+const pool = await TestPool.create(t);
   for (const Bucket of ['archive', 'logs', 'photos']) {
     await old.client.send(new CreateBucketCommand({ Bucket }));
     await old.client.send(new PutObjectCommand({ Bucket, Key: 'a', Body: Buffer.alloc(100_000) }));

@@ -210,7 +210,8 @@ async function startUntil(move: Move, proxy: FaultyProxy, pattern: RegExp, count
 }
 
 await t.test('a MinIO moves in', { skip: lacksS3Program('minio') || lacksS3Program('mc'), timeout: 900_000 }, async (t) => {
-  const [minio, target] = [await Peer.create(t), await S3Pool.create(t)];
+  const minio = await Peer.create(t);
+const target = await S3Pool.create(t);
   const { pool } = target;
   await minio.spawnMinio(join(minio.place.root, 'disk0'), { MINIO_KMS_SECRET_KEY: `test:${randomBytes(32).toString('base64')}` });
   const move = new Move(minio, target);

@@ -20,7 +20,8 @@ t.test('what a killed export left goes with the next one to the same file', asyn
 t.test('an export taken while the pool is used is imported again', async (t) => {
   const pool = await TestPool.create(t, { disks: 3 });
   await pool.mount();
-  const [big, small] = [pattern(3_000_000, 1), 'small file'];
+  const big = pattern(3_000_000, 1);
+const small = 'small file';
   await writeFile(pool.at('big'), big);
   await writeFile(pool.at('small'), small);
   const path = join(pool.root, 'photos.ostraka');

@@ -10,7 +10,8 @@ const skip = process.geteuid?.() !== 0 && 'needs root';
 t.test('locked files are put back and given up, with audit records, and the pool becomes healthy', { skip }, async (t) => {
   const pool = await TestPool.create(t, { disks: 4, initArguments: ['--code', '3+1'] });
   await pool.mount();
-  const [content, copy] = [randomBytes(1_000_000), join(pool.root, 'copy')];
+  const content = randomBytes(1_000_000);
+const copy = join(pool.root, 'copy');
   await writeFile(copy, content);
   for (const name of ['tax', 'deed']) await writeFile(pool.at(name), content, { flush: true });
   await pool.ostraka(['lock', pool.mountpoint, '--until', '10y', '--compliance']);

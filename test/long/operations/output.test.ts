@@ -38,8 +38,10 @@ async function onTerminal(pool: TestPool, args: readonly string[]): Promise<stri
 t.test('every command prints one JSON document', async (t) => {
   const pool = await TestPool.create(t, { disks: 5, raw: true });
   const { name, mountpoint } = pool;
-  const [first, spare] = [pool.disks.slice(0, 4), must(pool.disks[4], 'a spare disk')];
-  const [units, exported] = [pool.scratch('units'), join(pool.root, 'export')];
+  const first = pool.disks.slice(0, 4);
+const spare = must(pool.disks[4], 'a spare disk');
+  const units = pool.scratch('units');
+const exported = join(pool.root, 'export');
   const json = async (args: readonly string[], wanted: unknown, code = 0): Promise<void> => {
     const result = await pool.ostraka([...args, '--json'], { mayFail: true });
     t.equal(result.code, code, `${args.join(' ')}: ${result.stderr}`);

@@ -12,7 +12,9 @@ import { s3ClientOf } from '../../support/cluster/rig/load.js';
 import { cannotBoot, Container } from '../../support/container.js';
 import { mainProgram, until, type Teardown } from '../../support/pool.js';
 
-const [SERVICE, SCRUB, TIMER] = ['ostraka@big.service', 'ostraka-scrub@big.service', 'ostraka-scrub@big.timer'];
+const SERVICE = 'ostraka@big.service';
+const SCRUB = 'ostraka-scrub@big.service';
+const TIMER = 'ostraka-scrub@big.timer';
 const BUCKETS = ['first', 'second'];
 const LIMIT_MS = 200_000;
 const skip = lacksEtcd() || ((await cannotBoot()) ?? false);
@@ -27,7 +29,8 @@ async function installNode(t: Teardown) {
   const options = { limitMs: LIMIT_MS, env: { AWS_EC2_METADATA_DISABLED: 'true' } };
   const ostraka = async <T>(...args: string[]): Promise<T> =>
     JSON.parse((await container.run([process.execPath, mainProgram, ...args, '--json'], options)).stdout) as T;
-  const [key, listen] = [['--key-file', '/root/key'], `127.0.0.1:${await freePort()}`];
+  const key = ['--key-file', '/root/key'];
+const listen = `127.0.0.1:${await freePort()}`;
   const disks = ['a', 'b', 'c'].flatMap((zone) => ['--disk', store.address(zone), '--zone', zone]);
   await ostraka('cluster', 'init', 'big', ...etcd.arguments, ...disks, '--code', '2+1', '--partitions', '2', '--encrypt', ...key);
   const addresses = ['--advertise', `https://127.0.0.1:${await freePort()}`, '--listen', listen];

@@ -11,7 +11,8 @@ const { skip, program } = await releasedProgram(t, '7e19a934', process.env.OSTRA
 
 void t.test('no acknowledged write is lost', { skip: skip || lacksEtcd(), timeout: 1_500_000 }, async (t) => {
   const { store, nodes } = await loopbackCluster(t, 2, ['--lease', '30', '--partitions', '2'], {}, program);
-  const [first, second] = [must(nodes[0], 'it has joined'), must(nodes[1], 'it has joined')];
+  const first = must(nodes[0], 'it has joined');
+const second = must(nodes[1], 'it has joined');
   await Promise.all([first.lead(0), second.lead(1)]);
   const writer = await Writer.create(t, first, ['whole', 'split']);
   await first.ostraka(['bucket', 'move', CLUSTER, 'split', '--to', '0']);

@@ -60,7 +60,8 @@ t.test('chattr +i and +a refuse what they refuse on ext4, and also the rename of
   await pool.mount();
   const outcomes = async (directory: string): Promise<string[]> =>
     (await run('python3', ['-c', SCRIPT, join(directory, 'trees')], { limitMs: 300_000 })).stdout.trim().split('\n');
-  const [ext4, ours] = [await outcomes(must(pool.disks[0], 'a disk')), await outcomes(pool.mountpoint)];
+  const ext4 = await outcomes(must(pool.disks[0], 'a disk'));
+const ours = await outcomes(pool.mountpoint);
   t.same([ext4.length, ours.length], [100, 100]);
   t.same(
     ours.filter((line) => !ext4.includes(line)),

@@ -115,7 +115,8 @@ t.test('inodes: every way to make one', async (t) => {
 });
 
 t.test('trees: what is there is counted, moved and copied', async (t) => {
-  const [from, to] = [pool.at('from'), pool.at('to')];
+  const from = pool.at('from');
+const to = pool.at('to');
   await mkdir(`${from}/deep/er`, { recursive: true });
   await mkdir(to);
   await run('sh', ['-c', `cd ${from} && for i in $(seq 400); do echo $i > deep/er/f$i; done`]);

@@ -15,7 +15,8 @@ function withQuestion(frame: Buffer): Buffer {
   if (frame.readUInt16LE(4 + COMMAND_AT) !== CREATE) return frame;
   const offset = Math.ceil((frame.length - 4) / 8) * 8;
   const changed = Buffer.concat([frame], 4 + offset + 48);
-  const [message, context] = [changed.subarray(4), changed.subarray(4 + offset)];
+  const message = changed.subarray(4);
+const context = changed.subarray(4 + offset);
   changed.writeUInt32BE(message.length);
   message.writeUInt32LE(offset, CONTEXTS_AT);
   message.writeUInt32LE(context.length, CONTEXTS_AT + 4);

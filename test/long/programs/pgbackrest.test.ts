@@ -17,7 +17,10 @@ const insert = (from: number, to: number): string =>
 t.test('pgBackRest', { skip: await lacking('pgbackrest', 'openssl'), timeout: 600_000 }, async (t) => {
   const pool = await TestPool.create(t);
   const home = pool.scratch('postgres');
-  const [data, cert, key, config] = [join(home, 'data'), join(home, 'cert'), pool.scratch('key'), join(home, 'pgbackrest.conf')];
+  const data = join(home, 'data');
+const cert = join(home, 'cert');
+const key = pool.scratch('key');
+const config = join(home, 'pgbackrest.conf');
   await mkdir(home, { recursive: true });
   for (const folder of [join(home, '..'), join(home, '../..')]) await chmod(folder, 0o711);
   const subject = ['-subj', '/CN=127.0.0.1', '-addext', 'subjectAltName=IP:127.0.0.1,DNS:127.0.0.1'];
@@ -29,9 +32,9 @@ t.test('pgBackRest', { skip: await lacking('pgbackrest', 'openssl'), timeout: 60
   await pool.ostraka(['bucket', 'create', pool.name, 'database', '--owner', 'backup']);
 
   const repository = {
-    ...{ type: 's3', path: '/repo', 'retention-full': 1, 's3-bucket': 'database', 's3-region': 'us-east-1', 's3-uri-style': 'path' },
-    ...{ 's3-endpoint': '127.0.0.1', 'storage-port': new URL(s3.endpoint).port, 'storage-ca-file': cert },
-    ...{ 's3-key': accessKeyId, 's3-key-secret': secretAccessKey, 'storage-upload-chunk-size': '5MiB' },
+    type: 's3', path: '/repo', 'retention-full': 1, 's3-bucket': 'database', 's3-region': 'us-east-1', 's3-uri-style': 'path',
+    's3-endpoint': '127.0.0.1', 'storage-port': new URL(s3.endpoint).port, 'storage-ca-file': cert,
+    's3-key': accessKeyId, 's3-key-secret': secretAccessKey, 'storage-upload-chunk-size': '5MiB',
   };
   const general = [`lock-path=${home}`, `spool-path=${home}`, 'log-level-file=off', 'start-fast=y', 'process-max=4', 'compress-type=none'];
   const stanza = ['[main]', `pg1-path=${data}`, `pg1-socket-path=${home}`];

@@ -27,7 +27,10 @@ async function edit(tree: string): Promise<void> {
 t.test('s3fs', { skip: await lacking('s3fs', 'rsync'), timeout: 600_000 }, async (t) => {
   const s3 = await S3Pool.create(t);
   const { pool, credentials } = s3;
-  const [source, mounted, restored, keys] = [pool.scratch('source'), pool.scratch('s3fs'), pool.scratch('restored'), pool.scratch('keys')];
+  const source = pool.scratch('source');
+const mounted = pool.scratch('s3fs');
+const restored = pool.scratch('restored');
+const keys = pool.scratch('keys');
   for (const folder of [mounted, ...['docs/deep', 'empty', 'gone/below'].map((name) => join(source, name))])
     await mkdir(folder, { recursive: true });
   for (const name of ['notes', 'docs/a b&c+d%ü.txt', 'docs/deep/leaf', 'gone/below/file']) await writeFile(join(source, name), `${name}\n`);

@@ -240,10 +240,8 @@ t.test('the shares of the guide', { skip }, async (t) => {
     went(t, await family(`get ${token}\\letters\\one one`, `get ${token}\\letters\\two two`, 'get letters\\one now'));
     t.same(await Promise.all(['one', 'two', 'now'].map(local)), ['first draft', 'first draft', 'second']);
     // Otherwise Windows could not restore a version without shadow:fixinodes.
-    const [old, present] = [
-      await stat(place.at('.ostraka/snapshots', name, 'family/letters/one')),
-      await stat(place.at('family/letters/one')),
-    ];
+    const old = await stat(place.at('.ostraka/snapshots', name, 'family/letters/one'));
+const present = await stat(place.at('family/letters/one'));
     t.not(old.ino, present.ino, 'a version has its own inode number');
   });
 
@@ -253,7 +251,8 @@ t.test('the shares of the guide', { skip }, async (t) => {
     info.write('AFP\0\0\0\x01\0');
     info.write('TEXTttxt', 16);
     await writeFile(place.beside('info'), info);
-    const [fork, other] = [await randomFile(place.beside('fork'), MiB + 1), await randomFile(place.beside('other'), pool ? 60_000 : 999)];
+    const fork = await randomFile(place.beside('fork'), MiB + 1);
+const other = await randomFile(place.beside('other'), pool ? 60_000 : 999);
     went(
       t,
       await family('put draft mac', 'put info mac:AFP_AfpInfo', 'put fork mac:AFP_Resource', 'put other mac:tags', 'rename mac moved'),

@@ -96,7 +96,10 @@ await t.test('revocations survive kill -9 with two disks missing', async (t) => 
   for (const disk of away) await rename(disk, `${disk}.away`);
   await s3.start();
   const create = (user: string): Promise<NewKeyReport> => json(`key create ${user} --expires 90d`);
-  const [deleted, disabled, rotated, ofDisabled] = [await create('ann'), await create('ann'), await create('ann'), await create('ben')];
+  const deleted = await create('ann');
+const disabled = await create('ann');
+const rotated = await create('ann');
+const ofDisabled = await create('ben');
   const keys = [deleted, disabled, rotated, ofDisabled];
   t.same(await Promise.all(keys.map(signIn)), ['ok', 'ok', 'ok', 'ok']);
   t.ok(Math.abs((deleted.expires_at ?? 0) - deleted.created_at - 90 * 86_400) < 600);

@@ -88,7 +88,8 @@ async function roundTrip(t: Test, bucket: string, steps: Steps): Promise<void> {
 for (const scheme of ['http', 'https'] as const)
   t.test(`AWS CLI over ${scheme}`, { skip: lacksS3Program('aws') }, async (t) => {
     await listen(scheme);
-    const [aws, bucket] = [client('aws', 's3'), `aws-${scheme}`];
+    const aws = client('aws', 's3');
+const bucket = `aws-${scheme}`;
     await roundTrip(t, bucket, {
       store: async () => {
         await aws('mb', `s3://${bucket}`);
@@ -184,7 +185,8 @@ t.test('mc', { skip: lacksS3Program('mc') }, async (t) => {
 t.test('AWS CLI with versions and locks', { skip: lacksS3Program('aws') }, async (t) => {
   await listen('http');
   const api = client('aws', 's3api', '--output', 'text');
-  const [bucket, later] = [['--bucket', 'aws-locked'], new Date(Date.now() + 86_400_000).toISOString()];
+  const bucket = ['--bucket', 'aws-locked'];
+const later = new Date(Date.now() + 86_400_000).toISOString();
   const object = [...bucket, '--key', 'file'];
   await api('create-bucket', ...bucket, '--object-lock-enabled-for-bucket');
   const id = (await api('put-object', ...object, '--body', 'a.txt', '--query', 'VersionId')).trim();
@@ -223,7 +225,8 @@ t.test('rclone reads a versioned bucket as it was', { skip: lacksS3Program('rclo
 
 t.test('mc with versions and locks', { skip: lacksS3Program('mc') }, async (t) => {
   await listen('http');
-  const [mc, file] = [client('mc', '--quiet'), 'pool/mc-locked/file'];
+  const mc = client('mc', '--quiet');
+const file = 'pool/mc-locked/file';
   await mc('mb', '--with-lock', 'pool/mc-locked');
   await mc('retention', 'set', '--default', 'governance', '1d', 'pool/mc-locked');
   await mc('cp', '--legal-hold', 'on', 'big', file);

@@ -13,7 +13,9 @@ import { lacksS3Program, s3Program } from '../../support/s3-programs.js';
 const s3 = await S3Pool.create(t);
 const { pool } = s3;
 const ROLE = 'arn:aws:iam::000000000000:role/reader';
-const [home, policyFile, file] = [pool.scratch('home'), pool.scratch('policy.json'), pool.at('photos', 'größe 1.txt')];
+const home = pool.scratch('home');
+const policyFile = pool.scratch('policy.json');
+const file = pool.at('photos', 'größe 1.txt');
 
 /** Splits a command at its spaces, and puts the pool after the verbs. */
 const words = (command: string): string[] => command.split(' ').toSpliced(2, 0, pool.name);

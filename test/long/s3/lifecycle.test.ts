@@ -83,7 +83,7 @@ await t.test('SSE-S3, and ENOKEY for a customer key', async (t) => {
   t.match(await client.send(new GetObjectCommand({ Bucket: 'photos', Key: 'keep' })), { ServerSideEncryption: 'AES256' });
   const key = Buffer.alloc(32, 7);
   const command = new PutObjectCommand({
-    ...{ Bucket: 'photos', Key: 'secret', Body: 'text', SSECustomerAlgorithm: 'AES256', SSECustomerKey: key.toString('base64') },
+    Bucket: 'photos', Key: 'secret', Body: 'text', SSECustomerAlgorithm: 'AES256', SSECustomerKey: key.toString('base64'),
     SSECustomerKeyMD5: createHash('md5').update(key).digest('base64'),
   });
   command.middlewareStack.add(

@@ -18,7 +18,8 @@ const actions = (names: string): string[] => names.split(' ').map((name) => (nam
 const statement =
   (Effect: string) =>
   (names: string, paths: string, Condition?: object): object => ({ Effect, Action: actions(names), Resource: arns(paths), Condition });
-const [allow, deny] = [statement('Allow'), statement('Deny')];
+const allow = statement('Allow');
+const deny = statement('Deny');
 const documentOf = (Statement: readonly object[]): string => JSON.stringify({ Version: '2012-10-17', Statement });
 
 /** Each policy has a user with the same name. */
@@ -124,13 +125,13 @@ async function outcomes(root: s3.S3Client, client: s3.S3Client, name: string): P
     ['one', 'home'],
     ['two', 'other'],
   ] as const) {
-    const [Key, Body, Tagging] = [`${folder}/${name}`, 'x', { TagSet: [{ Key: 'a', Value: 'b' }] }];
+    const Key = `${folder}/${name}`;
+const Body = 'x';
+const Tagging = { TagSet: [{ Key: 'a', Value: 'b' }] };
     const { VersionId } = await root.send(new s3.PutObjectCommand({ Bucket, Key, Body, Tagging: 'a=b' }));
     const { UploadId } = await root.send(new s3.CreateMultipartUploadCommand({ Bucket, Key }));
-    const [object, version] = [
-      { Bucket, Key },
-      { Bucket, Key, VersionId },
-    ];
+    const object = { Bucket, Key };
+const version = { Bucket, Key, VersionId };
     const read = (input: s3.GetObjectRequest): Promise<unknown> =>
       client.send(new s3.GetObjectCommand(input)).then(({ Body: body }) => body?.transformToByteArray());
     const requests: Record<string, () => Promise<unknown>> = {
@@ -187,7 +188,9 @@ t.test('the keys of MinIO keep their access', { skip: lacksS3Program('minio') ||
     t.equal(code, 1, 'one user is left out');
     return v.parse(importReportSchema, JSON.parse(stdout));
   };
-  const [tried, report, repeated] = [await imported('--dry-run'), await imported(), await imported()];
+  const tried = await imported('--dry-run');
+const report = await imported();
+const repeated = await imported();
   t.same({ ...tried, dry_run: false }, report);
   t.match(report.skipped, [/user "a\/b": an access key here has/]);
   t.equal(report.skipped.length, 1);

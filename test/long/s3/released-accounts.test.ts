@@ -115,7 +115,8 @@ t.test('a rolling upgrade seals the secrets after the last node', { skip: skip |
 
 t.test('a restart back into the release leaves it the port', { skip }, async (t) => {
   const pool = await TestPool.create(t, { raw: true });
-  const [{ name, disks }, s3] = [pool, S3Pool.around(t, pool, false)];
+  const { name, disks } = pool;
+const s3 = S3Pool.around(t, pool, false);
   await released(pool, ['init', name, '--disk', ...disks]);
   await released(pool, ['s3', 'enable', name, '--listen', '127.0.0.1:0']);
   await released(pool, ['serve', name]);

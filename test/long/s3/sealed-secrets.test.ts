@@ -25,7 +25,9 @@ t.test('a key keeps working, and no file has its secret', async (t) => {
     await s3.start();
   };
   await serve();
-  const [file, exported, added] = [join(root, 'secret'), join(root, 'export'), join(root, 'added')];
+  const file = join(root, 'secret');
+const exported = join(root, 'export');
+const added = join(root, 'added');
   await writeFile(file, `${credentials.secretAccessKey}\r\n`);
   const { stdout } = await pool.ostraka(['key', 'create', name, 'ann', '--access-key', credentials.accessKeyId, '--secret-file', file]);
   t.notMatch(stdout, credentials.secretAccessKey);

@@ -43,7 +43,8 @@ t.test('versions and locks survive kill -9 and the loss of two disks', async (t)
     for (let from = {}, more = true; more;) {
       const page = await client.send(new ListObjectVersionsCommand({ Bucket, ...from }));
       for (const { VersionId } of page.DeleteMarkers ?? []) listed.add(VersionId);
-      [from, more] = [{ KeyMarker: page.NextKeyMarker, VersionIdMarker: page.NextVersionIdMarker }, page.IsTruncated === true];
+      from = { KeyMarker: page.NextKeyMarker, VersionIdMarker: page.NextVersionIdMarker };
+more = page.IsTruncated === true;
     }
     t.same([...faults, ...markers.filter((id) => !listed.has(id))], [], `${versions.length} versions and ${markers.length} markers`);
   }

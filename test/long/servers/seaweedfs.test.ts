@@ -12,7 +12,8 @@ t.test('SeaweedFS', { skip: lacksS3Program('weed'), timeout: 900_000 }, async (t
   const { endpoint, credentials } = await startSeaweedfs(t);
   await runSuite(t, { endpoint, credentials });
   await t.test('each version is listed once, wherever a page ends', async (t) => {
-    const [client, Bucket] = [new s3.S3Client({ endpoint, credentials, region: 'us-east-1', forcePathStyle: true }), 'pages'];
+    const client = new s3.S3Client({ endpoint, credentials, region: 'us-east-1', forcePathStyle: true });
+const Bucket = 'pages';
     const abort = new AbortController();
     t.teardown(() => {
       abort.abort();

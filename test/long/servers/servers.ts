@@ -35,10 +35,11 @@ async function home(t: Teardown, more: NodeJS.ProcessEnv = {}) {
     await rm(folder, { recursive: true, force: true, maxRetries: 5 });
   });
   const options = { cwd: folder, env: { PATH: process.env.PATH, HOME: folder, ...more } };
-  const [port, log] = [await freePort(), join(folder, 'log')];
+  const port = await freePort();
+const log = join(folder, 'log');
   const endpoint = `http://127.0.0.1:${port}`;
   return {
-    ...{ folder, port, endpoint },
+    folder, port, endpoint,
     call: async (command: string, ...args: string[]) => (await run(command, args, { ...options, limitMs: START_MS })).stdout,
     start: async (command: string, ...args: string[]) => {
       const file = await open(log, 'a');
@@ -64,9 +65,9 @@ export async function startSeaweedfs(t: Teardown): Promise<Server> {
   const names = ['s3.port.grpc', ...['master', 'volume', 'filer'].flatMap((part) => [`${part}.port`, `${part}.port.grpc`])];
   await start(
     s3Program('weed'),
-    ...['server', '-ip=127.0.0.1', '-ip.bind=127.0.0.1', `-dir=${folder}`, '-master.telemetry=false', '-master.peers=none'],
-    ...['-master.volumeSizeLimitMB=64', '-volume.max=100', '-filer', `-filer.localSocket=${folder}/filer.sock`],
-    ...['-s3', `-s3.port=${port}`, '-s3.port.iceberg=0', '-s3.config=s3.json', `-s3.localSocket=${folder}/s3.sock`],
+    'server', '-ip=127.0.0.1', '-ip.bind=127.0.0.1', `-dir=${folder}`, '-master.telemetry=false', '-master.peers=none',
+    '-master.volumeSizeLimitMB=64', '-volume.max=100', '-filer', `-filer.localSocket=${folder}/filer.sock`,
+    '-s3', `-s3.port=${port}`, '-s3.port.iceberg=0', '-s3.config=s3.json', `-s3.localSocket=${folder}/s3.sock`,
     ...(await Promise.all(names.map(async (name) => `-${name}=${await freePort()}`))),
   );
   await serves();
@@ -75,7 +76,8 @@ export async function startSeaweedfs(t: Teardown): Promise<Server> {
 
 export async function startGarage(t: Teardown): Promise<Server> {
   const { folder, port, endpoint, call, start, serves } = await home(t, { GARAGE_CONFIG_FILE: 'garage.toml', RUST_LOG: 'warn' });
-  const [garage, rpc] = [s3Program('garage'), `127.0.0.1:${await freePort()}`];
+  const garage = s3Program('garage');
+const rpc = `127.0.0.1:${await freePort()}`;
   const settings = `
     metadata_dir = "${folder}/metadata"
     data_dir = "${folder}/data"
@@ -111,14 +113,16 @@ export async function startCeph(t: Teardown): Promise<Server> {
     PYTHONPATH: `${CEPH}/usr/lib/python3/dist-packages`,
     CEPH_CONF: 'ceph.conf',
   });
-  const [cluster, osd, monitor] = [randomUUID(), randomUUID(), `[v2:127.0.0.1:${await freePort()}]`];
+  const cluster = randomUUID();
+const osd = randomUUID();
+const monitor = `[v2:127.0.0.1:${await freePort()}]`;
   const settings = {
-    ...{ fsid: cluster, mon_host: monitor, run_dir: folder, crash_dir: folder, log_file: `${folder}/log`, mon_cluster_log_to_file: false },
-    ...{ auth_cluster_required: 'none', auth_service_required: 'none', auth_client_required: 'none', ms_mon_client_mode: 'crc' },
-    ...{ plugin_dir: `${lib}/ceph`, erasure_code_dir: `${lib}/ceph/erasure-code`, osd_class_dir: `${lib}/rados-classes` },
-    ...{ mon_data: `${folder}/mon`, mon_data_avail_crit: 0, osd_data: `${folder}/osd`, osd_objectstore: 'memstore' },
-    ...{ osd_pool_default_size: 1, osd_pool_default_pg_num: 4, osd_crush_chooseleaf_type: 0, paxos_propose_interval: 0.1 },
-    ...{ rgw_data: folder, rgw_frontends: `beast endpoint=127.0.0.1:${port}`, rgw_thread_pool_size: 32, debug_rgw: 0 },
+    fsid: cluster, mon_host: monitor, run_dir: folder, crash_dir: folder, log_file: `${folder}/log`, mon_cluster_log_to_file: false,
+    auth_cluster_required: 'none', auth_service_required: 'none', auth_client_required: 'none', ms_mon_client_mode: 'crc',
+    plugin_dir: `${lib}/ceph`, erasure_code_dir: `${lib}/ceph/erasure-code`, osd_class_dir: `${lib}/rados-classes`,
+    mon_data: `${folder}/mon`, mon_data_avail_crit: 0, osd_data: `${folder}/osd`, osd_objectstore: 'memstore',
+    osd_pool_default_size: 1, osd_pool_default_pg_num: 4, osd_crush_chooseleaf_type: 0, paxos_propose_interval: 0.1,
+    rgw_data: folder, rgw_frontends: `beast endpoint=127.0.0.1:${port}`, rgw_thread_pool_size: 32, debug_rgw: 0,
   };
   const lines = Object.entries(settings).map(([name, value]) => `${name} = ${value}\n`);
   await writeFile(join(folder, 'ceph.conf'), `[global]\n${lines.join('')}[osd]\npublic_addr = 127.0.0.1\ncluster_addr = 127.0.0.1\n`);

@@ -74,7 +74,8 @@ class Written {
   async putParts(Key: string, numbers: readonly number[]): Promise<void> {
     const name = { Bucket: this.Bucket, Key };
     const { UploadId } = await this.client.send(new s3.CreateMultipartUploadCommand(name));
-    const [Parts, hash] = [new Array<s3.CompletedPart>(), createHash('md5')];
+    const Parts = new Array<s3.CompletedPart>();
+const hash = createHash('md5');
     for (const PartNumber of numbers) {
       const Body = randomBytes(PartNumber === numbers.at(-1) ? 9 : 5 * MiB);
       hash.update(Body);
@@ -143,7 +144,8 @@ async function putDetails(bucket: Written, lacks: Rig['lacks']): Promise<void> {
 
 async function migration(t: Test, { server, ours, theirs, lacks }: Rig): Promise<void> {
   const hasVersions = !lacks.includes('versions');
-  const [keys, plain] = [await new Written(theirs, 'keys').create(), await new Written(theirs, 'plain').create()];
+  const keys = await new Written(theirs, 'keys').create();
+const plain = await new Written(theirs, 'plain').create();
   const details = await new Written(theirs, 'details').create(!lacks.includes('locks'));
   const buckets = [details, keys, plain];
   const copyOf = ({ Bucket }: Written): Written => new Written(ours.client, Bucket);
@@ -208,7 +210,8 @@ async function migration(t: Test, { server, ours, theirs, lacks }: Rig): Promise
 }
 
 async function replication(t: Test, { ours: { pool, client }, theirs, address, lacks }: Rig): Promise<void> {
-  const [live, copy] = [await new Written(client, 'live').create(true), await new Written(theirs, 'copy').create(!lacks.includes('locks'))];
+  const live = await new Written(client, 'live').create(true);
+const copy = await new Written(theirs, 'copy').create(!lacks.includes('locks'));
   await pool.ostraka(['target', 'add', pool.name, 'far', '--s3', address('copy')]);
   await pool.ostraka(['replication', 'add', pool.name, 'live', 'far']);
   const agree = async (what: string): Promise<void> => {
@@ -232,7 +235,8 @@ async function replication(t: Test, { ours: { pool, client }, theirs, address, l
 
 async function backup(t: Test, { ours: { pool }, theirs, address }: Rig): Promise<void> {
   await new Written(theirs, 'backups').create();
-  const [keyFile, to] = [join(pool.root, 'backup.key'), address('backups/pool')];
+  const keyFile = join(pool.root, 'backup.key');
+const to = address('backups/pool');
   const path = (...names: string[]): string => join(pool.mountpoint, ...names);
   await writeFile(keyFile, randomBytes(64), { mode: 0o600 });
   await pool.ostraka(['backup', 'add', pool.name, 'far', '--to', to, '--backup-key-file', keyFile, '--keep', 'yearly=1']);

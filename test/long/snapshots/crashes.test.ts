@@ -45,7 +45,8 @@ t.test('kill -9 during a restore leaves only complete files', async (t) => {
   await pool.kill9();
   t.not((await restoring).code, 0);
   await pool.mount();
-  const [want, got] = [await describeTree(pool.at('.ostraka/snapshots/all/include')), await describeTree(pool.at('include'))];
+  const want = await describeTree(pool.at('.ostraka/snapshots/all/include'));
+const got = await describeTree(pool.at('include'));
   t.ok(got.size > 20 && got.size < want.size, `${got.size} of ${want.size} files`);
   t.same(
     [...got].filter(([path, line]) => line.startsWith('100') && line !== want.get(path)),

@@ -8,7 +8,8 @@ import { TestPool } from '../../support/pool.js';
 
 const pool = await TestPool.create(t);
 await pool.mount();
-const [first, second] = [pattern(9_000_000, 1), pattern(3_000_000, 2)];
+const first = pattern(9_000_000, 1);
+const second = pattern(3_000_000, 2);
 const file = pool.at('bucket', 'file');
 const exported = join(pool.root, 'export');
 

@@ -70,7 +70,8 @@ await t.test('throttling, hangs and late requests lose nothing and strand nothin
   let count = 0;
   for (const proxy of proxies)
     proxy.always = (exchange) => {
-      if (++count % 3 === 0) return s3Error(503, 'SlowDown');
+      count++;
+if (count % 3 === 0) return s3Error(503, 'SlowDown');
       const holds = exchange.method === 'PUT' && exchange.url.includes('/segments/') && held.length < 2;
       return holds ? void held.push(exchange) : exchange.forward();
     };
@@ -130,10 +131,11 @@ await t.test('a client notices new keys in the credentials file', async (t) => {
 
 await t.test('a store with a private certificate authority', async (t) => {
   const pool = await TestPool.create(t, { raw: true, disks: 0 });
-  const [cert, key] = [join(pool.root, 'store.crt'), join(pool.root, 'store.key')];
+  const cert = join(pool.root, 'store.crt');
+const key = join(pool.root, 'store.key');
   await run('openssl', [
-    ...['req', '-x509', '-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:prime256v1', '-nodes', '-days', '2', '-subj', '/CN=store'],
-    ...['-addext', 'subjectAltName=IP:127.0.0.1', '-keyout', key, '-out', cert],
+    'req', '-x509', '-newkey', 'ec', '-pkeyopt', 'ec_paramgen_curve:prime256v1', '-nodes', '-days', '2', '-subj', '/CN=store',
+    '-addext', 'subjectAltName=IP:127.0.0.1', '-keyout', key, '-out', cert,
   ]);
   const address = (await TestStore.create(t, { s3Arguments: ['--cert', cert, '--key', key] })).address('tls');
   await t.rejects(pool.init(['--disk', address]), /TLS connection to the store failed/);

@@ -9,7 +9,9 @@ import { getObject, putObject, runJob, TestPartition, until } from '../../suppor
 
 t.test('new leaders free what a failover or an outage has stranded, and scrub the rest', { skip: lacksEtcd() }, async (t) => {
   const partition = await TestPartition.create(t, await TestEtcd.start(t));
-  const [store, other, content] = [partition.store(1), partition.store(2), randomBytes(300_000)];
+  const store = partition.store(1);
+const other = partition.store(2);
+const content = randomBytes(300_000);
   const records = (of = store): string[] => of.keys('segments/').filter((key) => !/\/0+$/.test(key));
   const lead = async (before?: Pool): Promise<Pool> => {
     await before?.close();
@@ -19,7 +21,8 @@ t.test('new leaders free what a failover or an outage has stranded, and scrub th
   };
   let pool = await lead();
   const remove = async (key: string): Promise<void> => {
-    const [{ objects }, before] = [pool.namespace, records(other).length];
+    const { objects } = pool.namespace;
+const before = records(other).length;
     await objects.delete(must(objects.buckets.get('photos'), 'it exists'), key);
     await until('the object is freed', () => records(other).length < before);
   };

@@ -22,7 +22,8 @@ await t.test('targets in a cluster', { skip, timeout: 1_200_000 }, async (t) => 
     TestStore.create(t, { kind: 'minio' }),
     Hook.start(t),
   ]);
-  const [one, two] = [must(nodes[0], 'it has joined'), must(nodes[1], 'it has joined')];
+  const one = must(nodes[0], 'it has joined');
+const two = must(nodes[1], 'it has joined');
   await Promise.all([one.lead(0), one.lead(1)]);
   const key = await two.json<NewKeyReport>('key', 'create', CLUSTER, 'admin', '--admin');
   const credentials = { accessKeyId: key.access_key, secretAccessKey: key.secret_key };

@@ -37,11 +37,13 @@ async function randomTransaction(t: Test, store: IndexStore, model: Model, rando
           tx.delete(key);
           within.set(key, undefined);
         } else if (what === 3) {
-          const [found, wanted] = [await tx.get(key), within.get(key)];
+          const found = await tx.get(key);
+const wanted = within.get(key);
           if (!(found === undefined ? wanted === undefined : wanted?.equals(found) === true)) t.same(found, wanted, 'own read');
         } else {
           const range = randomRange(random);
-          const [found, wanted] = [shown(await tx.scan(range)), shown(within.scan(range))];
+          const found = shown(await tx.scan(range));
+const wanted = shown(within.scan(range));
           if (found.join() !== wanted.join()) t.same(found, wanted, `own scan ${JSON.stringify(range)}`);
         }
       }
@@ -89,7 +91,8 @@ for (const { name, make } of engines) {
     for (let round = 0; round < 400; round++) {
       await randomTransaction(t, store, model, random);
       const range = randomRange(random);
-      const [found, wanted] = [shown(await store.scan(range)), shown(model.scan(range))];
+      const found = shown(await store.scan(range));
+const wanted = shown(model.scan(range));
       if (found.join() !== wanted.join()) t.same(found, wanted, `scan after ${round}`);
       const key = randomKey(random);
       t.same(await store.get(key), model.get(key));
@@ -138,7 +141,8 @@ for (const { name, make } of engines) {
     t.teardown(() => engine.remove());
     const random = seededRandom(11);
     const entries = randomEntries(random, 300);
-    const [first, second] = [engine.disk(), engine.disk()];
+    const first = engine.disk();
+const second = engine.disk();
     let replica = await engine.replicas.open(first, 'voter');
     t.same(replica.point, emptyPoint, 'a new one is empty');
     const model = new Model();

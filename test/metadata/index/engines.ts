@@ -46,7 +46,8 @@ async function sqlite(): Promise<Engine> {
   return {
     replicas: new SqliteReplicaStore({ clock: systemClock, log: silent }),
     disk() {
-      const directory = join(folder, String(++disks));
+      disks++;
+const directory = join(folder, String(disks));
       mkdirSync(directory);
       return new FolderDisk(directory);
     },

@@ -78,7 +78,8 @@ t.test('golden export', async (t) => {
     { key: Buffer.from('0302', 'hex'), value: Buffer.alloc(0) },
     { key: Buffer.from('ab', 'hex'), value: Buffer.alloc(300, 'x') },
   ];
-  const [first, second] = [encodeChunk(rows.slice(0, 2), false), encodeChunk(rows.slice(2), false)];
+  const first = encodeChunk(rows.slice(0, 2), false);
+const second = encodeChunk(rows.slice(2), false);
   const chained = chain(chain(Buffer.alloc(16), first.checksum), second.checksum);
   const bytes = Buffer.concat([encodeHeader(about), first.bytes, second.bytes, encodeTrailer(2, 3, chained)]);
   const golden = readFileSync(join(packageRoot, 'test/golden/index-export.hex'), 'utf8').replace(/\s/g, '');

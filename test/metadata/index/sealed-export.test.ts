@@ -34,7 +34,9 @@ async function imported(parts: readonly Buffer[], cipher: MessageCipher | undefi
 /** Corrects every checksum and count, as someone without the key can. Each chunk has one row. */
 function corrected(original: readonly Buffer[]): Buffer[] {
   const parts = original.map((part) => Buffer.from(part));
-  const [header, chunks, trailer] = [must(parts[0], 'a header'), parts.slice(1, -1), must(parts.at(-1), 'a trailer')];
+  const header = must(parts[0], 'a header');
+const chunks = parts.slice(1, -1);
+const trailer = must(parts.at(-1), 'a trailer');
   checksum(header.subarray(0, -16)).copy(header, header.length - 16);
   let chained: Buffer = Buffer.alloc(16);
   for (const chunk of chunks) {
@@ -55,7 +57,8 @@ t.test('golden export', async (t) => {
 });
 
 t.test('an export is accepted only with its own key', async (t) => {
-  const [sealed, plain] = [await exported(LARGE, testCipher('export')), await exported(LARGE, undefined)];
+  const sealed = await exported(LARGE, testCipher('export'));
+const plain = await exported(LARGE, undefined);
   t.same(await imported(sealed, testCipher('export')), LARGE);
   await t.rejects(imported(sealed, undefined), { code: 'EBADMSG', message: /encrypted index of the pool "photos".*not encrypted/ });
   await t.rejects(imported(sealed, testCipher('export', otherKeys)), { code: 'EBADMSG', message: /pool "photos".*another key/ });

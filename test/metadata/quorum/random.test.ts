@@ -172,7 +172,8 @@ class History {
   }
 
   append(log: QuorumLog): void {
-    const text = `${++this.counter}${'.'.repeat(this.random.below(3) === 0 ? this.random.below(6000) : 0)}`;
+    this.counter++;
+const text = `${this.counter}${'.'.repeat(this.random.below(3) === 0 ? this.random.below(6000) : 0)}`;
     if (!log.writable || log.reserve(text.length) !== undefined) return;
     this.say(`append ${this.counter}`);
     log.append(Buffer.from(text));

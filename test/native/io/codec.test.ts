@@ -81,7 +81,8 @@ void t.test('checksums', async (t) => {
     t.equal(io.crc32c(bytes.subarray(0, length), 0xdeadbeef), crc32c(bytes.subarray(0, length), 0xdeadbeef));
   const random = seededRandom(5);
   for (let round = 0; round < 1000; round++) {
-    const [seed, frame] = [random.below(2 ** 32), random.below(512)];
+    const seed = random.below(2 ** 32);
+const frame = random.below(512);
     t.equal(io.frameSeed(seed, frame), frameSeed(seed, frame));
   }
   const crcs = [0, 1, 2, 3].map((i) => crc32c(bytes.subarray(i * FRAME_BYTES, (i + 1) * FRAME_BYTES), frameSeed(99, 5 + i)));

@@ -80,7 +80,9 @@ t.test('a compressed copy replaces an older one that is not compressed', async (
 t.test('the setting starts a run for new data, in idle time or after an hour', async (t) => {
   const pool = await memory.openPool(t);
   const { index, namespace } = pool;
-  const [clock, settings, log] = [new ManualClock(), { dedup: false }, (): void => undefined];
+  const clock = new ManualClock();
+const settings = { dedup: false };
+const log = (): void => undefined;
   const jobs = new JobRunner({ index, clock, log, readOnly: false });
   let runs = 0;
   jobs.register({

@@ -41,7 +41,8 @@ class Counting implements JobKind {
       if (this.failing !== undefined) throw this.failing;
       context.progress.advance(0, 1);
       this.options = context.options;
-      await context.save(++at);
+      at++;
+await context.save(at);
     }
     return { counted: at };
   }

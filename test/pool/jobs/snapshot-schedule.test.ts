@@ -53,7 +53,9 @@ class Scene {
 
   take(name: string, scheduled: boolean): Snapshot {
     if (this.full) throw new OperatingError('ENOSPC', 'the pool is full');
-    const [id, created] = [++this.#lastId, { seconds: this.seconds, nanoseconds: 0 }];
+    this.#lastId++;
+const id = this.#lastId;
+const created = { seconds: this.seconds, nanoseconds: 0 };
     const snapshot = { id, slot: id, name, created, heldUntilSeconds: 0, scheduled, deleted: false, full: true };
     this.snapshots.push(snapshot);
     return snapshot;
@@ -187,7 +189,8 @@ t.test('a taken name gets a number', async (t) => {
 });
 
 t.test("only a partition that has never had a schedule adopts its cluster's, and then keeps it", async (t) => {
-  const [added, own] = [new Scene(), await started({ daily: 5 })];
+  const added = new Scene();
+const own = await started({ daily: 5 });
   added.scheduler.task.start(0);
   for (const scene of [added, own]) {
     scene.inherited = { ...NO_SCHEDULE, daily: 2 };

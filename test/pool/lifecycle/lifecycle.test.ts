@@ -254,7 +254,8 @@ t.test("the pool's setting expires idle uploads that no rule covers", async (t) 
   const { objects, service } = rig;
   const part = Buffer.from('part');
   await objects.putPart(await objects.createUpload('idle'), 1, part);
-  const [busy, slow] = [await objects.createUpload('busy'), await objects.createUpload('slow')];
+  const busy = await objects.createUpload('busy');
+const slow = await objects.createUpload('slow');
   t.strictSame(await rig.day(100, 1000), [], 'it is off');
   await objects.putPart(busy, 1, part);
   rig.uploadExpiryDays = 7;

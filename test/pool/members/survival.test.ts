@@ -36,7 +36,9 @@ function membershipOf(zones: string): Membership {
 t.test('the figure is the most devices whose loss every placement survives', async (t) => {
   const random = seededRandom(1);
   for (let round = 0; round < 60; round++) {
-    const [deviceOf, m, lost] = [NUMBERS.map(() => random.below(8)), random.below(4), NUMBERS.filter(() => random.below(10) === 0)];
+    const deviceOf = NUMBERS.map(() => random.below(8));
+const m = random.below(4);
+const lost = NUMBERS.filter(() => random.below(10) === 0);
     const devices = [...new Set(deviceOf)].map((device) => NUMBERS.filter((number) => deviceOf[number - 1] === device));
     const survives = (count: number): boolean =>
       combinations(devices, count).every((failed) =>
@@ -55,7 +57,7 @@ t.test('votes leave a crowded zone, and move to a group only if the index is as 
   const chooses = (number: number): boolean => number > 3 && number < 7;
   t.same(votersOf(settledVoters(membershipOf('......'), isIn, chooses)), [4, 5, 6]);
   t.match(settledVoters(membershipOf('.....'), isIn, (number) => number === 4 || number === 5).members.slice(2), [
-    ...[{ voter: false }, { voter: true }, { voter: true }],
+    { voter: false }, { voter: true }, { voter: true },
     { voter: true, role: 'witness' },
   ]);
   const place =
@@ -116,7 +118,8 @@ t.test('a pool grows from one disk, moves its index, and loses its first disk', 
 t.test('heal finds what an outdated copy of a disk lacks, and secrets count too', async (t) => {
   const rig = await PoolRig.create(t, 3);
   let pool = await rig.open();
-  const [segments, copy] = [join(rig.disks()[0] ?? '', 'segments'), join(rig.root, 'copy')];
+  const segments = join(rig.disks()[0] ?? '', 'segments');
+const copy = join(rig.root, 'copy');
   for (const name of ['a', 'b', 'c']) {
     await writeFile(pool, name, randomBytes(300_000)).then(() => pool.namespace.syncAll());
     if (name === 'a') await cp(segments, copy, { recursive: true });

@@ -15,7 +15,8 @@ import { longOnly } from '../../support/tier.js';
 import { PoolRig, readFile, writeFile } from '../pool-rig.js';
 
 const rig = await PoolRig.create(t, 3, { encrypt: true });
-const [sealed, plain] = [join(rig.root, 'sealed'), join(rig.root, 'plain')];
+const sealed = join(rig.root, 'sealed');
+const plain = join(rig.root, 'plain');
 
 async function recover(source: RecoverySource): Promise<void> {
   const definition = await readDefinition(rig.folders, 'p');
@@ -65,7 +66,8 @@ t.test('a scrub verifies the logs, the replicas and the index backups', async (t
 });
 
 t.test('a wrong or missing key changes nothing', async (t) => {
-  const [{ keys }, before] = [rig, await allFiles()];
+  const { keys } = rig;
+const before = await allFiles();
   for (rig.keys of [otherKeys, undefined]) await t.rejects(rig.open(), { code: 'EACCES' });
   rig.keys = keys;
   t.same(

@@ -142,7 +142,8 @@ t.test('a write that needs the space of kept blobs gets it after a new backup, a
   const rig = await PoolRig.create(t, 3);
   let pool = await rig.open();
   const { namespace } = pool;
-  const [first, second] = [await writeFile(pool, 'first', content), await writeFile(pool, 'second', content)];
+  const first = await writeFile(pool, 'first', content);
+const second = await writeFile(pool, 'second', content);
   const daily = await backUp(pool);
   for (const ino of [first, second]) {
     await convert(pool, ino);
@@ -182,7 +183,8 @@ t.test('new small files are packed, and new data is converted, without any blob 
 
 t.test('an imported index frees nothing that the newer one knew, until the operator has decided', async (t) => {
   const rig = await PoolRig.create(t, 3);
-  const [older, newer] = [join(rig.root, 'older'), join(rig.root, 'newer')];
+  const older = join(rig.root, 'older');
+const newer = join(rig.root, 'newer');
   let pool = await rig.open();
   await pool.changeSettings({ snapshotKeep: 1 });
   await writeFile(pool, 'early', content);
@@ -233,7 +235,8 @@ t.test('two recoveries from one backup repeat neither inode numbers nor change c
   await pool.namespace.objects.changes.first('s3', async () => undefined);
   const ino = await writeFile(pool, 'file', Buffer.from('first'));
   await backUp(pool);
-  const [inos, counts] = [new Set<number>(), new Set<number | undefined>()];
+  const inos = new Set<number>();
+const counts = new Set<number | undefined>();
   for (let round = 0; ; round++) {
     inos.add(await writeFile(pool, 'new', Buffer.from('new')));
     const handle = await pool.namespace.open(ino, O_RDWR, caller);

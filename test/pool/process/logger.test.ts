@@ -39,7 +39,8 @@ t.test('a log file that gets long while the daemon runs is put aside', async (t)
   await run('sh', ['-c', 'exec "$0" --input-type=module -e "$1" 2>>"$2"', process.execPath, program, path]);
   const numbersIn = async (file: string): Promise<number[]> =>
     [...(await readFile(file, 'utf8')).matchAll(/"msg":"line (\d+)"/g)].map(([, number]) => Number(number));
-  const [before, now] = [await numbersIn(`${path}.1`), await numbersIn(path)];
+  const before = await numbersIn(`${path}.1`);
+const now = await numbersIn(path);
   t.ok(before.length > 0 && now.length > 0);
   t.same([...before, ...now], [...Array(300).keys()], 'no line is missing');
 });

@@ -6,7 +6,12 @@ import { family, type Family } from '../suite.js';
 import type { User } from '../user.js';
 import { listed } from './attributes.js';
 
-const [USER_OBJ, USER, GROUP_OBJ, GROUP, MASK, OTHER] = [1, 2, 4, 8, 16, 32] as const;
+const USER_OBJ = 1;
+const USER = 2;
+const GROUP_OBJ = 4;
+const GROUP = 8;
+const MASK = 16;
+const OTHER = 32;
 type AclEntry = readonly [tag: number, permissions: number, id?: number];
 const ACCESS = 'system.posix_acl_access';
 const DEFAULT = 'system.posix_acl_default';

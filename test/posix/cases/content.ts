@@ -466,7 +466,8 @@ const copying = family('copy_file_range, sendfile, splice', (add) => {
   add('splice through a pipe', async (s) => {
     const { from, to } = await pair(s);
     const { out } = await s.expect(s.root.call('pipe2', 'o8', 'i0'), 0);
-    const [reader, writer] = [out[0]?.readInt32LE(0) ?? -1, out[0]?.readInt32LE(4) ?? -1];
+    const reader = out[0]?.readInt32LE(0) ?? -1;
+const writer = out[0]?.readInt32LE(4) ?? -1;
     await s.expect(s.root.lseek(from, 0, c.SEEK_SET), 0);
     for (let left = 200_000; left > 0;) {
       const moved = await s.value(s.root.call('splice', `i${from}`, 'n', `i${writer}`, 'n', `i${Math.min(left, 65_536)}`, 'i0'));

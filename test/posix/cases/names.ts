@@ -36,7 +36,8 @@ const link = family('link', (add) => {
       await s.kind(kind, 'x');
       const before = await s.stat('x');
       await s.expect(s.root.link('x', 'y'), 0);
-      const [x, y] = [await s.stat('x'), await s.stat('y')];
+      const x = await s.stat('x');
+const y = await s.stat('y');
       s.same([x.ino, x.links, x.mode], [before.ino, 2, before.mode], 'the first name');
       s.same(x, y, 'both names');
       await s.expect(s.root.unlink('x'), 0);

@@ -77,7 +77,8 @@ const kinds = family('rename of kinds', (add) => {
         await s.dir('e');
         await s.kind(source, 'd/a');
         await s.kind(target, 'e/b');
-        const [a, b] = [await s.stat('d/a'), await s.stat('e/b')];
+        const a = await s.stat('d/a');
+const b = await s.stat('e/b');
         await s.expect(s.root.rename('d/a', 'e/b', c.RENAME_EXCHANGE), 0);
         s.same([(await s.stat('d/a')).ino, (await s.stat('e/b')).ino], [b.ino, a.ino], 'the inodes');
         s.same([(await s.stat('d/a')).links, (await s.stat('e/b')).links], [b.links, a.links], 'their links');

@@ -31,7 +31,8 @@ export const spaces: readonly Family[] = [
     });
     add('the same by a file, a directory and a descriptor', async (s) => {
       await s.file('f');
-      const [byFile, byDirectory] = [await space(s, 'f'), await space(s, '.')];
+      const byFile = await space(s, 'f');
+const byDirectory = await space(s, '.');
       s.same([byFile.blocks, byFile.nameBytes], [byDirectory.blocks, byDirectory.nameBytes], 'both');
       const fd = await s.value(s.root.open('f', c.O_RDONLY));
       await s.expect(s.root.call('fstatfs', `i${fd}`, 'o120'), 0);

@@ -117,7 +117,8 @@ const effects = family('times that a call moves', (add) => {
       await before?.(s);
       const fd = await s.value(s.root.open('d/f', c.O_RDWR));
       for (const old of ['d/f', 'd']) await s.expect(s.root.utimens(old, OLD), 0);
-      const [f, d] = [await s.stat('d/f'), await s.stat('d')];
+      const f = await s.stat('d/f');
+const d = await s.stat('d');
       await pause(TICK_MS);
       await s.expect(call(s, fd), 'ok');
       const now = await s.stat('d');

@@ -10,7 +10,9 @@ import { expect } from '../violation.js';
 import { Session } from './session.js';
 
 const USERS = ['ann', 'ben'];
-const [GROUP, ROLE, POLICY] = ['staff', 'reader', 'limits'];
+const GROUP = 'staff';
+const ROLE = 'reader';
+const POLICY = 'limits';
 
 /** The model is a set of facts, such as "key K1 ann" or "disabled K1". */
 type Facts = ReadonlySet<string>;
@@ -94,7 +96,8 @@ export class AccountClient extends Session {
   }
 
   #changes(facts: Facts, user: string): Change[] {
-    const id = `KEY${++this.#serial}`;
+    this.#serial++;
+const id = `KEY${this.#serial}`;
     const addKey = (edit: AccountEdit): unknown => edit.addKey({ id, secret: 's', user });
     const adds = [`key ${id} ${user}`];
     if (!facts.has(`user ${user}`)) {

@@ -55,9 +55,11 @@ export function unconvertedExtent({ namespace }: Pool, rows: Rows, checksDisks: 
   const { defined } = namespace.classes;
   const byNumber = (table: number): Map<number, Buffer> =>
     new Map(inTable(rows, table).map(({ key, value }) => [parseNumberKey(key), value]));
-  const [inodes, blobs] = [byNumber(TABLES.inode), byNumber(TABLES.blob)];
+  const inodes = byNumber(TABLES.inode);
+const blobs = byNumber(TABLES.blob);
   for (const { key, value } of inTable(rows, TABLES.extent)) {
-    const [{ ino }, extent] = [parseExtentKey(key), decodeExtent(0, value)];
+    const { ino } = parseExtentKey(key);
+const extent = decodeExtent(0, value);
     if (extent.kind === 'inline') continue;
     const { blob, storageClass = 0, k, m, shards } = must(locationIn(must(blobs.get(extent.blob), 'a blob')), 'an intact row');
     const inode = inodes.get(ino);

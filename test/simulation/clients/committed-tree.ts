@@ -35,7 +35,8 @@ export function committedTree(rows: Rows, blobs: ReadonlyMap<BlobId, Buffer>): C
   const hex = (key: Uint8Array): string => Buffer.from(key).toString('hex');
   const sorted = [...rows];
   const scan = (range: Range): Row[] => {
-    const [start, end] = [hex(range.start), hex(range.end)];
+    const start = hex(range.start);
+const end = hex(range.end);
     return sorted.flatMap(([key, value]) => (key >= start && key < end ? { key: Buffer.from(key, 'hex'), value } : []));
   };
   const tree = new Map<Ino, CommittedFile>();

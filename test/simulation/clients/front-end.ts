@@ -80,7 +80,8 @@ export class FrontEnd {
     };
     if (this.choose(true, false, false)) return clock.after(this.#random.below(this.choose(3, 30)), () => kill('at a random time'));
     let left = this.#random.below(this.choose(1, 4));
-    const [arrives, needsHandles] = [this.choose(true, false), this.choose(true, false)];
+    const arrives = this.choose(true, false);
+const needsHandles = this.choose(true, false);
     link.beforeMessage = () => {
       if ((needsHandles && link.host.handles === 0) || left-- !== 0) return true;
       if (arrives) queueMicrotask(() => kill('after a message'));

@@ -114,10 +114,8 @@ export class ObjectClient extends Session {
   /** Puts an object on a condition that holds, or on one that does not. */
   async #putIf(key: string, data: Buffer): Promise<void> {
     const present = await this.#ask((store, bucket) => store.head(bucket, key));
-    const [isAbsent, isPresent] = [
-      { key, ifNoneMatch: ['*'] },
-      { key, ifMatch: [present?.etag ?? '*'] },
-    ];
+    const isAbsent = { key, ifNoneMatch: ['*'] };
+const isPresent = { key, ifMatch: [present?.etag ?? '*'] };
     if (this.frontEnd.choose(true, false)) return this.#put(key, data, present === undefined ? isAbsent : isPresent);
     const put = this.#putting(key, data, present === undefined ? isPresent : isAbsent);
     const { error } = await this.call(() => put(this.#store, this.#bucket));
@@ -261,7 +259,8 @@ export class ObjectClient extends Session {
 
   /** Returns the call that computes the MD5 of a key, as a GET or a copy reads it. A HEAD may come first. */
   #reading(key: string): Work<string, ServedStore> {
-    const [purpose, describes] = [this.frontEnd.choose<Purpose | undefined>(undefined, 'read', 'read'), this.frontEnd.choose(false, true)];
+    const purpose = this.frontEnd.choose<Purpose | undefined>(undefined, 'read', 'read');
+const describes = this.frontEnd.choose(false, true);
     return async (store, bucket) => {
       const described = describes ? await store.open(bucket, key, undefined, 'describe') : undefined;
       if (described !== undefined) await described.parts().finally(() => described.close());
@@ -273,7 +272,8 @@ export class ObjectClient extends Session {
       } finally {
         await reader.close();
       }
-      const [found, { etag }] = [hash.digest('hex'), reader.info];
+      const found = hash.digest('hex');
+const { etag } = reader.info;
       const matches = (etag.startsWith(found) || this.#uploadedByPath.has(found)) && (!describes || described?.info.etag === etag);
       expect(matches, 'I3 one swap', `${this.name}: the content of "${key}" does not match its ETag`);
       return found;

@@ -43,7 +43,8 @@ export async function importVersion(
   seconds: number,
 ): Promise<VersionState> {
   const { objects, activity } = namespace;
-  const [imports, present] = [new ImportedVersions(objects, activity), await objects.versions.of(bucket, key, 1000)];
+  const imports = new ImportedVersions(objects, activity);
+const present = await objects.versions.of(bucket, key, 1000);
   const seen = { latest: present[0], nullVersion: present.find(({ version }) => version === 0) };
   const arrival = { key, id: String(seconds), modified: { seconds, nanoseconds: 0 }, isNull: bucket.versioning !== 'enabled', ...seen };
   const added = await (content === undefined

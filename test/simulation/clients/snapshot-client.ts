@@ -56,7 +56,8 @@ export class SnapshotClient extends Session {
   }
 
   async #create(): Promise<void> {
-    const name = `s${++this.#count}`;
+    this.#count++;
+const name = `s${this.#count}`;
     const { life, world } = this;
     const process = must(world.process, 'a running process');
     const { snapshots } = this.namespace;
@@ -175,7 +176,8 @@ async function differenceIn(tree: SnapshotTree, { row, content, xattrs, entries 
   }
   for (let at = 0; at < content.length; at += READ_BYTES) {
     const read = await tree.read(ino, at, READ_BYTES);
-    const [bytes, wanted] = [Buffer.concat(read.pieces), content.subarray(at, at + READ_BYTES)];
+    const bytes = Buffer.concat(read.pieces);
+const wanted = content.subarray(at, at + READ_BYTES);
     read.release();
     if (!bytes.equals(wanted)) return `differs at ${at + firstDifference(bytes, wanted)}`;
   }

@@ -21,7 +21,8 @@ import { applyTo, has } from '../world/replicas.js';
 import { Session } from './session.js';
 
 export const HOUR_MS = 3_600_000;
-const [WATCHED, COPIED] = ['watched', 'copied'] as const;
+const WATCHED = 'watched';
+const COPIED = 'copied';
 const FILES = ['a', 'b'];
 /** The directory of the third key moves between "d" and "e" in the bucket without versioning. */
 const KEYS = [...FILES, 'd/c', 'f//g'];
@@ -147,8 +148,10 @@ export class TargetClient extends Session {
     if (isLong || random.below(12) === 0) this.#downUntilMs = this.world.time.nowMs + afterMs + random.below(5000);
     if (isLong) this.world.count('targets: outages of an hour');
     const bucket = this.#bucket(random.below(2) === 0 ? WATCHED : COPIED);
-    const [key, file] = [must(this.pick(random, KEYS), 'there are keys'), must(this.pick(random, FILES), 'there are files')];
-    const data = this.world.content(random.bytes((this.#size += 1 + random.below(400))), 0);
+    const key = must(this.pick(random, KEYS), 'there are keys');
+const file = must(this.pick(random, FILES), 'there are files');
+    this.#size += 1 + random.below(400);
+const data = this.world.content(random.bytes(this.#size), 0);
     const operations = [
       () => this.#put(bucket, key, data),
       () => this.#put(bucket, key, data),

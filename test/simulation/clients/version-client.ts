@@ -87,7 +87,8 @@ export class VersionClient extends VersionSession {
 
   async #run(operation: VersionOperation, random: Random): Promise<unknown> {
     const state = await this.state();
-    const [key, path] = [must(this.pick(random, KEYS), 'there are keys'), must(this.pick(random, PATHS), 'there are paths')];
+    const key = must(this.pick(random, KEYS), 'there are keys');
+const path = must(this.pick(random, PATHS), 'there are paths');
     const files = PATHS.filter((each) => model.fileOf(state, each) !== undefined);
     const file = this.pick(random, files);
     const onFile = (action: (key: string) => Promise<unknown>) => () => (file === undefined ? this.#write(path, random) : action(file));
@@ -318,7 +319,9 @@ export class VersionClient extends VersionSession {
   async #writeOnce({ key, ino, handle }: OpenFile, random: Random, continues: boolean): Promise<boolean> {
     const state = await this.state();
     const old = (await this.#inoOf(key)) === ino ? model.fileOf(state, key)?.content : undefined;
-    const [data, truncates, syncs] = [contentOf(this.world, random), random.below(3) === 0, random.below(4) === 0];
+    const data = contentOf(this.world, random);
+const truncates = random.below(3) === 0;
+const syncs = random.below(4) === 0;
     const base = truncates || old === undefined ? Buffer.alloc(0) : old;
     const offset = random.below(base.length + 1);
     const work = async (namespace: PoolNamespace): Promise<void> => {
@@ -342,11 +345,9 @@ export class VersionClient extends VersionSession {
   #interruptWrite(key: string, random: Random): Promise<void> {
     return this.#withOpen(key, async ({ ino, handle }) => {
       const state = await this.state();
-      const [data, content, holds] = [
-        contentOf(this.world, random),
-        contentOf(this.world, random),
-        this.kind === 'locked' && random.below(2) === 0,
-      ];
+      const data = contentOf(this.world, random);
+const content = contentOf(this.world, random);
+const holds = this.kind === 'locked' && random.below(2) === 0;
       const written = model.overwritten(state, key, patched(must(model.fileOf(state, key), 'it is open').content, 0, data), false);
       const interrupted = (from: model.BucketState): model.BucketState =>
         holds
@@ -383,7 +384,8 @@ export class VersionClient extends VersionSession {
 
   async #rename(key: string, target: string): Promise<void> {
     const state = await this.state();
-    const [from, to] = [this.#place(key), this.#place(target)];
+    const from = this.#place(key);
+const to = this.#place(target);
     await this.change('rename', {
       work: (namespace) => namespace.rename(from.parent, from.name, to.parent, to.name, NO_FLAGS),
       outcomes: [model.renamed(state, key, target)],
@@ -405,7 +407,8 @@ export class VersionClient extends VersionSession {
   async #tamper(key: string, random: Random): Promise<void> {
     const state = await this.state();
     const ino = await this.#existingIno(key);
-    const [mode, label] = [0o600 | random.below(0o100), Buffer.from(random.bytes(8))];
+    const mode = 0o600 | random.below(0o100);
+const label = Buffer.from(random.bytes(8));
     const renameParent = async (namespace: PoolNamespace): Promise<void> => {
       try {
         await namespace.rename(this.directory, DIRECTORY, this.directory, 'moved', NO_FLAGS);
@@ -428,7 +431,8 @@ export class VersionClient extends VersionSession {
   async compare(): Promise<void> {
     const state = await this.observe(true);
     for (const key of PATHS) {
-      const [ino, wanted] = [await this.#inoOf(key), model.fileOf(state, key)?.content];
+      const ino = await this.#inoOf(key);
+const wanted = model.fileOf(state, key)?.content;
       const isRight = ino === undefined ? wanted === undefined : wanted?.equals((await this.find(ino)).content) === true;
       expect(isRight, 'I12 history', `${this.name}: the file "${key}" is not the current version`);
     }

@@ -126,7 +126,8 @@ export function differenceOf(state: BucketState, found: FoundBucket, nowMs: numb
     return 'the bucket has other settings';
   const effective = ({ retention, legalHold }: ModelLock): unknown => [inForce(retention, nowMs), legalHold];
   for (const key of new Set([...state.keys.keys(), ...found.keys.keys()])) {
-    const [wanted, listed] = [versionsOf(state, key), found.keys.get(key) ?? []];
+    const wanted = versionsOf(state, key);
+const listed = found.keys.get(key) ?? [];
     const isListed = ({ id, content }: Version, at: number): boolean =>
       (id === undefined ? listed[at]?.id !== 0 : listed[at]?.id === id) && listed[at]?.size === content?.length;
     if (wanted.length !== listed.length || !wanted.every(isListed))

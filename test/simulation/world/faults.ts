@@ -122,7 +122,8 @@ export class Faults {
   /** Losses of disks that the pool promises to survive. */
   get #tolerated(): number {
     if (this.#withoutDigests) return 1;
-    const [{ members }, { m }] = [this.#world.membership, this.#world.shape.code];
+    const { members } = this.#world.membership;
+const { m } = this.#world.shape.code;
     const voters = members.filter(({ voter }) => voter).length;
     return Math.min(m, Math.floor((voters - 1) / 2));
   }

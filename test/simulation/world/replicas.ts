@@ -245,7 +245,8 @@ export class SimulatedWorking implements ReadableReplica {
         else this.#rows.set(Buffer.from(key), Buffer.from(value));
       });
     this.point = { ...entry.point, chain: Buffer.from(entry.point.chain) };
-    if (++this.#sinceKept >= WORKING_LAG_ENTRIES) this.#keep();
+    this.#sinceKept++;
+if (this.#sinceKept >= WORKING_LAG_ENTRIES) this.#keep();
   }
 
   room(): undefined {

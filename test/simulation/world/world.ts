@@ -178,7 +178,8 @@ export class World {
 
   /** Creates an empty disk that is `times` as large as the initial ones, and returns its directory. */
   newDisk(times: number): string {
-    const directory = `/new${++this.#newDirectories}`;
+    this.#newDirectories++;
+const directory = `/new${this.#newDirectories}`;
     this.#addDisk(directory, { capacityBytes: Math.floor(this.#capacityBytes * times) });
     return directory;
   }

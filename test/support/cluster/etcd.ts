@@ -75,9 +75,9 @@ export class EtcdMember {
   /** Starts the process without waiting for it. Later flags override earlier ones. */
   start(...flags: readonly string[]): void {
     const [command = '', ...rest] = [
-      ...[...this.prefix, program('etcd') ?? 'etcd', '--name', this.name, '--data-dir', this.dataFolder, '--logger', 'zap'],
-      ...['--listen-client-urls', this.url, '--advertise-client-urls', this.url, '--log-level', 'warn'],
-      ...['--listen-peer-urls', this.peerUrl, '--initial-advertise-peer-urls', this.peerUrl, ...this.flags(), ...flags],
+      ...this.prefix, program('etcd') ?? 'etcd', '--name', this.name, '--data-dir', this.dataFolder, '--logger', 'zap',
+      '--listen-client-urls', this.url, '--advertise-client-urls', this.url, '--log-level', 'warn',
+      '--listen-peer-urls', this.peerUrl, '--initial-advertise-peer-urls', this.peerUrl, ...this.flags(), ...flags,
     ];
     // The janitor finds the process by the folder in its environment.
     const env = { PATH, OSTRAKA_TEST_FOLDER: this.dataFolder, ...(process.arch === 'arm64' && { ETCD_UNSUPPORTED_ARCH: 'arm64' }) };
@@ -165,8 +165,8 @@ export class TestEtcd {
   async etcdctl(args: readonly string[], member = this.members.find(({ pid }) => pid !== undefined)): Promise<string> {
     const { caFile, certFile = '', keyFile = '' } = this.settings;
     const [command = '', ...rest] = [
-      ...[...(member?.prefix ?? []), program('etcdctl') ?? 'etcdctl', '--endpoints', member?.url ?? '', '--dial-timeout', '20s'],
-      ...['--command-timeout', '20s', ...(caFile === undefined ? [] : ['--cacert', caFile, '--cert', certFile, '--key', keyFile])],
+      ...(member?.prefix ?? []), program('etcdctl') ?? 'etcdctl', '--endpoints', member?.url ?? '', '--dial-timeout', '20s',
+      '--command-timeout', '20s', ...(caFile === undefined ? [] : ['--cacert', caFile, '--cert', certFile, '--key', keyFile]),
       ...(this.#authenticated ? ['--user', 'root:root-password'] : []),
       ...args,
     ];
@@ -194,7 +194,8 @@ export class TestEtcd {
 
   /** Saves a snapshot, and returns its path. */
   async snapshot(): Promise<string> {
-    const path = this.#file(`snapshot-${++this.#snapshots}`);
+    this.#snapshots++;
+const path = this.#file(`snapshot-${this.#snapshots}`);
     await this.etcdctl(['snapshot', 'save', path]);
     return path;
   }
@@ -275,7 +276,7 @@ export class TestEtcd {
   #flags(): string[] {
     const tls = ['--cert-file', this.#file('own.crt'), '--key-file', this.#file('own.key'), '--trusted-ca-file', this.#file('ca.crt')];
     return [
-      ...['--initial-cluster', this.members.map(({ name, peerUrl }) => `${name}=${peerUrl}`).join(','), '--bcrypt-cost', '4'],
+      '--initial-cluster', this.members.map(({ name, peerUrl }) => `${name}=${peerUrl}`).join(','), '--bcrypt-cost', '4',
       // A single member cannot lose an election, and starts sooner with a short timeout.
       ...(this.members.length === 1 ? ['--heartbeat-interval', '10', '--election-timeout', '100'] : []),
       ...(this.options.tls === true ? [...tls, '--client-cert-auth'] : []),
@@ -286,13 +287,13 @@ export class TestEtcd {
   /** Makes an authority, and one certificate for both the members and the clients. */
   async #makeCertificates(hosts: readonly string[]): Promise<void> {
     const request = (name: string): string[] => [
-      ...[...NEW_KEY, '-x509', '-days', '2'],
-      ...['-subj', `/CN=${name}`, '-keyout', this.#file(`${name}.key`), '-out', this.#file(`${name}.crt`)],
+      ...NEW_KEY, '-x509', '-days', '2',
+      '-subj', `/CN=${name}`, '-keyout', this.#file(`${name}.key`), '-out', this.#file(`${name}.crt`),
     ];
     await run('openssl', request('ca'));
     await run('openssl', [
-      ...[...request('own'), '-CA', this.#file('ca.crt'), '-CAkey', this.#file('ca.key'), '-addext', 'basicConstraints=CA:FALSE'],
-      ...['-addext', `subjectAltName=${[...new Set(hosts)].map((host) => `IP:${host}`).join(',')}`],
+      ...request('own'), '-CA', this.#file('ca.crt'), '-CAkey', this.#file('ca.key'), '-addext', 'basicConstraints=CA:FALSE',
+      '-addext', `subjectAltName=${[...new Set(hosts)].map((host) => `IP:${host}`).join(',')}`,
     ]);
   }
 }

@@ -73,7 +73,8 @@ class Search {
       // A state that has used fewer unknown writes can do everything that this one can.
       if (earlier.some((fewer) => fewer.every((index) => used.includes(index)))) continue;
       visited.set(key, [...earlier, used]);
-      if (++count > STATES_MAX) throw new Error('the history is too concurrent to be checked');
+      count++;
+if (count > STATES_MAX) throw new Error('the history is too concurrent to be checked');
       const { ready, due } = this.#ready(state);
       if (due.endMs > (furthest?.endMs ?? -Infinity)) furthest = due;
       stack.push(...this.#successors(state, ready, due.endMs).reverse());

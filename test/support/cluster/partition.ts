@@ -83,7 +83,7 @@ export class TestPartition {
       await rm(made.root, { recursive: true, force: true });
     });
     const definition = await createPartition({
-      ...{ kv, name, partition: 0, partitions: 1, leaseSeconds: 6, code: { k: 2, m: 1 }, connect: made.stores.connect },
+      kv, name, partition: 0, partitions: 1, leaseSeconds: 6, code: { k: 2, m: 1 }, connect: made.stores.connect,
       disks: (options.zones ?? ['a', 'b', 'c']).map((zone, index) => ({ address: storeAddress(`disk-${index + 1}`), zone })),
       clusterKeys: made.keys,
       secrets: [{ kind: 'key-file', secret: new Secret(systemRandom.bytes(256)) }],
@@ -182,7 +182,7 @@ export function intercepted(kv: KeyValueStore, before: (writes: boolean) => Prom
       await before(operations.some((operation) => !('get' in operation)));
       return kv.transact(conditions, operations);
     },
-    ...{ watch: kv.watch.bind(kv), grantLease: kv.grantLease.bind(kv), compact: kv.compact.bind(kv), endpoints: kv.endpoints.bind(kv) },
+    watch: kv.watch.bind(kv), grantLease: kv.grantLease.bind(kv), compact: kv.compact.bind(kv), endpoints: kv.endpoints.bind(kv),
     logEtcds: kv.logEtcds,
     isCompacted: kv.isCompacted.bind(kv),
     close: () => undefined,

@@ -196,7 +196,9 @@ export class RoutingRig {
   }
 
   async lead(number: number, nodeNumber: number): Promise<void> {
-    const [{ kv }, partition, node] = [this, this.partition(number), this.node(nodeNumber)];
+    const { kv } = this;
+const partition = this.partition(number);
+const node = this.node(nodeNumber);
     const { pool } = partition;
     await this.depose(number);
     const { revision } = await kv.transact([], [{ put: leaderKey(number), value: Buffer.from(node.name) }]);

@@ -37,7 +37,8 @@ export class Writer {
 
   /** Writes to all buckets until `work` has ended, and returns the errors. */
   async during(work: () => Promise<unknown>): Promise<string[]> {
-    const [failures, over] = [[] as string[], new AbortController()];
+    const failures: string[] = [];
+const over = new AbortController();
     const write = async (): Promise<void> => {
       for (; !over.signal.aborted; await setTimeout(PAUSE_MS))
         await Promise.all(this.#buckets.map((bucket) => this.#put(bucket).catch((error: unknown) => failures.push(String(error)))));
@@ -54,7 +55,8 @@ export class Writer {
 
   /** Describes the acknowledged objects that cannot be read through a node. */
   async missingOn({ endpoint }: LoopbackNode): Promise<string[]> {
-    const [client, missing] = [s3ClientOf(endpoint, this.credentials), [] as string[]];
+    const client = s3ClientOf(endpoint, this.credentials);
+const missing: string[] = [];
     for (const name of this.#acknowledged) {
       const found = await client.send(new GetObjectCommand(name)).then(({ Body }) => Body?.transformToString(), String);
       if (found !== name.Key) missing.push(`${name.Bucket}/${name.Key}: ${found}`);

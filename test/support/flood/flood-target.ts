@@ -44,7 +44,8 @@ function badRequest(): string {
 
 /** Opens a connection, and another whenever it closes. Resolves when the first is open or has failed. */
 function keepOpen(number: number, use: (socket: Socket) => void, tls = plan.tls): Promise<void> {
-  if (++counts.opened > CONNECTIONS_MAX) process.exit(1);
+  counts.opened++;
+if (counts.opened > CONNECTIONS_MAX) process.exit(1);
   const localAddress = number % 2 === 0 ? '127.0.0.1' : `127.0.1.${1 + (Math.floor(number / 2) % OTHER_ADDRESSES)}`;
   const options = { host: '127.0.0.1', port: plan.port, localAddress };
   const socket = tls ? connectTls({ ...options, rejectUnauthorized: false }) : connect(options);

@@ -46,9 +46,13 @@ export class Legitimate {
     };
     const download = async (client: sdk.S3Client, Key: string): Promise<Uint8Array | undefined> =>
       (await client.send(new sdk.GetObjectCommand({ Bucket, Key }))).Body?.transformToByteArray();
-    const Prefix = `${++this.#rounds}-`;
-    const [object, draft, file] = [`${Prefix}object`, `${Prefix}draft`, `${Prefix}file`];
-    const [uploaded, written] = [randomBytes(bytes), randomBytes(bytes)];
+    this.#rounds++;
+const Prefix = `${this.#rounds}-`;
+    const object = `${Prefix}object`;
+const draft = `${Prefix}draft`;
+const file = `${Prefix}file`;
+    const uploaded = randomBytes(bytes);
+const written = randomBytes(bytes);
     const path = (name: string): string => join(this.folder, name);
 
     await timed('client', () => this.kept.send(new sdk.PutObjectCommand({ Bucket, Key: object, Body: uploaded })));

@@ -38,8 +38,10 @@ export class LinkedStore {
     const toOwner = (message: Buffer): void => {
       if (this.killed === undefined && this.beforeMessage?.() !== false) owner.receive(message);
     };
-    const channel = (this.channel = new Channel<StoreCalls>({ send: toOwner, clock }));
-    let [changes, commits] = [0, 0];
+    const channel = new Channel<StoreCalls>({ send: toOwner, clock });
+this.channel = channel;
+    let changes = 0;
+let commits = 0;
     const generation = (): number => changes;
     this.remote = new RemoteStore({
       channel,
@@ -73,10 +75,11 @@ export class LinkedStore {
    * dead process reuses no buffer.
    */
   kill(): Promise<void> {
-    return (this.killed ??= this.host.close().then(() => {
+    this.killed ??= this.host.close().then(() => {
       for (const cancel of this.#watches) cancel();
       this.remote.close();
       return this.channel.close();
-    }));
+    });
+return this.killed;
   }
 }

@@ -162,7 +162,8 @@ export class SimulatedMedium {
     if (changing.has(kind)) this.checkWritable(path);
     const fault = this.#faults.find((f) => f.kind === kind && path.includes(f.path));
     if (!fault) return;
-    if (--fault.count <= 0) this.#faults.splice(this.#faults.indexOf(fault), 1);
+    fault.count--;
+if (fault.count <= 0) this.#faults.splice(this.#faults.indexOf(fault), 1);
     throw this.#error(fault.code, `injected ${fault.code} in ${kind}`, path);
   }
 

@@ -76,7 +76,8 @@ export class EventService {
       // Retries have their own loop, because a disk that hangs delays the status.
       repeatEvery(systemClock, WATCH_INTERVAL_MS, () => this.#retry()),
     );
-    await (this.#opening = this.#open());
+    this.#opening = this.#open();
+await this.#opening;
   }
 
   /** The report of a crash may hold the lock for a while. `#watch` then tries again. */
@@ -126,7 +127,10 @@ export class EventService {
   async #watch(): Promise<void> {
     // On a slow system disk the first attempt may still be running.
     await this.#opening;
-    if (this.#parts === undefined) await (this.#opening = this.#open());
+    if (this.#parts === undefined) {
+this.#opening = this.#open();
+await this.#opening;
+}
     const parts = this.#parts;
     if (parts === undefined || this.#stopped !== undefined) return;
     parts.hardware.refresh();
@@ -187,13 +191,15 @@ export class EventService {
   /** Returns the receivers of this machine, and then those of a cluster. @throws OperatingError */
   async receivers(): Promise<(ReceiverReport & DeliveryReport)[]> {
     const { folders, definition, cluster } = this.#options;
-    const [state, all] = [await this.#state(), [...(await readReceivers(folders, definition.name)), ...(cluster?.receivers() ?? [])]];
+    const state = await this.#state();
+const all = [...(await readReceivers(folders, definition.name)), ...(cluster?.receivers() ?? [])];
     return all.map((receiver) => ({ ...receiverReport(receiver), ...deliveryReport(state, receiver) }));
   }
 
   /** The pool must stay open until this resolves. What is not delivered within STOP_GRACE_MS is left to the next daemon. */
   stop(): Promise<void> {
-    return (this.#stopped ??= this.#stop());
+    this.#stopped ??= this.#stop();
+return this.#stopped;
   }
 
   async #stop(): Promise<void> {

@@ -172,7 +172,8 @@ export function adding(wanted: Omit<Receiver, 'id'>): ReceiverEdit {
     if (same !== undefined)
       throw new OperatingError('EEXIST', `this is already receiver ${same.id}`, { hint: 'To change it, remove it first.' });
     if (list.receivers.length >= RECEIVERS_MAX) throw new OperatingError('EINVAL', `a pool can have at most ${RECEIVERS_MAX} receivers`);
-    const receiver = { id: ++list.lastId, ...wanted };
+    list.lastId++;
+const receiver = { id: list.lastId, ...wanted };
     list.receivers.push(receiver);
     return receiver;
   };

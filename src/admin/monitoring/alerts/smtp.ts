@@ -24,7 +24,7 @@ export async function sendBySmtp(server: SmtpServer, mail: Mail, signal: AbortSi
   const addresses = { from: { name: 'Ostraka', address: from }, to: { name: '', address: mail.to } };
   const message = await new MailComposer({ ...mail, ...addresses, headers }).compile().build();
   const connection = new SMTPConnection({
-    ...{ host, port, secure: security === 'tls', requireTLS: security === 'starttls', ignoreTLS: security === 'none' },
+    host, port, secure: security === 'tls', requireTLS: security === 'starttls', ignoreTLS: security === 'none',
     tls: security === 'none' ? undefined : { secureContext: trustOf(), ...identityOf(host) },
   });
   let cleanUp = (): void => undefined;

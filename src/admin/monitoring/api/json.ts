@@ -6,10 +6,10 @@ import { snakeCase } from '../../../base/values/snake-case.js';
  * their snake_case twins. Never add a name here.
  */
 export const RELEASED_JOB_FIELDS: ReadonlySet<string> = new Set([
-  ...['startedAt', 'finishedAt', 'doneBytes', 'doneItems'],
-  ...['badRecords', 'missingRecords', 'strayBytes', 'unreferencedRecords', 'repairedRecords', 'damagedRows', 'skippedDisks'],
-  ...['endangeredBlobs', 'outBlobs', 'unreadableBlobs', 'healedBlobs', 'healedBytes', 'countedAt'],
-  ...['emptyDisks', 'movedShards', 'movedBytes', 'leftShards'],
+  'startedAt', 'finishedAt', 'doneBytes', 'doneItems',
+  'badRecords', 'missingRecords', 'strayBytes', 'unreferencedRecords', 'repairedRecords', 'damagedRows', 'skippedDisks',
+  'endangeredBlobs', 'outBlobs', 'unreadableBlobs', 'healedBlobs', 'healedBytes', 'countedAt',
+  'emptyDisks', 'movedShards', 'movedBytes', 'leftShards',
   'damagedBlobs',
 ]);
 

@@ -102,7 +102,9 @@ export const uploadsSummarySchema = v.object({
 export type UploadsSummary = Infer<typeof uploadsSummarySchema>;
 
 export function summariseUploads(buckets: Iterable<UploadTotals | undefined>): UploadsSummary {
-  let [uploads, bytes, oldestMs] = [0, 0, Infinity];
+  let uploads = 0;
+let bytes = 0;
+let oldestMs = Infinity;
   for (const totals of buckets) {
     uploads += totals?.count ?? 0;
     bytes += totals?.bytes ?? 0;

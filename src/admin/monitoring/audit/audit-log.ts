@@ -35,7 +35,8 @@ export class AuditLog implements RequestAudit {
   #started = false;
 
   constructor(options: AuditLogOptions) {
-    const { folder, clock, log, cipher, sizeBytes } = (this.#options = options);
+    this.#options = options;
+const { folder, clock, log, cipher, sizeBytes } = this.#options;
     const failed = ({ message, path }: OperatingError): void => {
       log('error', `the audit log cannot be written: ${message}`, { path });
     };

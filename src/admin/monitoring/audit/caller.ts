@@ -29,7 +29,8 @@ let own: Caller | undefined;
 
 /** Describes this process. Only the first call reads the user database. */
 export function ownCaller(): Caller {
-  return (own ??= { uid: ownUid(), pid: process.pid, user: ownName(), sudoUser: process.env.SUDO_USER });
+  own ??= { uid: ownUid(), pid: process.pid, user: ownName(), sudoUser: process.env.SUDO_USER };
+return own;
 }
 
 function ownName(): string | undefined {

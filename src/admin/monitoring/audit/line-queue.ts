@@ -74,8 +74,10 @@ export class LineQueue {
 
   /** Empties the queue. The result is valid until the next call. */
   #take(): Buffer {
-    const [buffer, bytes] = [this.#buffer, this.#bytes];
-    [this.#buffer, this.#bytes] = [this.#spare, 0];
+    const buffer = this.#buffer;
+const bytes = this.#bytes;
+    this.#buffer = this.#spare;
+this.#bytes = 0;
     this.#spare = buffer.length <= KEPT_BYTES_MAX ? buffer : Buffer.alloc(0);
     return buffer.subarray(0, bytes);
   }
@@ -104,7 +106,8 @@ export class LineQueue {
   /** The caller holds the lock. */
   async #write(sync: boolean): Promise<void> {
     const { kind, writer, clock, limits, failed } = this.#options;
-    const [dropped, within] = [this.#unreported, limits()];
+    const dropped = this.#unreported;
+const within = limits();
     this.#unreported = 0;
     this.#cancelTimer?.();
     this.#cancelTimer = undefined;

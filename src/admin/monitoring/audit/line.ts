@@ -64,7 +64,10 @@ let lastText = '';
 /** Formatting a date costs as much as the rest of a line, and many lines in a row have the same time. */
 export function timeText({ seconds, nanoseconds }: Time): string {
   const ms = seconds * 1000 + Math.floor(nanoseconds / 1e6);
-  if (ms !== lastMs) [lastMs, lastText] = [ms, new Date(ms).toISOString()];
+  if (ms !== lastMs) {
+lastMs = ms;
+lastText = new Date(ms).toISOString();
+}
   return lastText;
 }
 

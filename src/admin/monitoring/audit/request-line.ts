@@ -28,8 +28,12 @@ export function requestLine(request: EndedRequest, time: string, keyExists: (id:
   const { identity, requested } = notes;
   const session = identity?.session;
   const result = resultOf(request);
-  let [bucket, key] = [request.bucket, notes.key ?? request.key];
-  if (identity === undefined) [bucket, key] = [bucket.replace(QUERY_IN_PATH, '…'), key.replace(QUERY_IN_PATH, '…')];
+  let bucket = request.bucket;
+let key = notes.key ?? request.key;
+  if (identity === undefined) {
+bucket = bucket.replace(QUERY_IN_PATH, '…');
+key = key.replace(QUERY_IN_PATH, '…');
+}
   const refused = result === 'denied' || result === 'throttled';
   return {
     time,
@@ -109,7 +113,9 @@ export function* deletionLines(line: AuditLine, all: NonNullable<RequestNotes['d
     const bytes = Buffer.byteLength(printableJson(JSON.stringify(deletion))) + 1;
     if (usedBytes + bytes > DETAIL_BYTES_MAX) {
       yield { ...head, deletions };
-      [head, deletions, usedBytes] = [{ ...head, bytes_in: 0, bytes_out: 0, continued: true }, [], 0];
+      head = { ...head, bytes_in: 0, bytes_out: 0, continued: true };
+deletions = [];
+usedBytes = 0;
     }
     deletions.push(deletion);
     usedBytes += bytes;

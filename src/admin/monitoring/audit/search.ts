@@ -55,7 +55,8 @@ export class AuditSearch {
     private readonly cipher?: MessageCipher,
   ) {
     const text = (ms: number): string => new Date(Math.max(0, Math.min(ms, TIME_MS_MAX))).toISOString();
-    [this.#since, this.#until] = [text(options.sinceMs ?? 0), text(options.untilMs ?? TIME_MS_MAX)];
+    this.#since = text(options.sinceMs ?? 0);
+this.#until = text(options.untilMs ?? TIME_MS_MAX);
     const kinds = KINDS.filter((kind) => options.admin !== true || kind === 'admin');
     this.#sources = kinds.map((kind) => ({ kind, reader: new FileReader(folder, kind), matches: [], ended: false }));
   }
@@ -99,7 +100,8 @@ export class AuditSearch {
       next[kind] = reader.position;
     }
     const items: FoundLine[] = [];
-    let [bytes, more] = [0, true];
+    let bytes = 0;
+let more = true;
     const hasRoom = (): boolean => items.length < PAGE_LINES_MAX && bytes < PAGE_BYTES_MAX;
     for (let reads = 0; more && reads < PAGE_READS_MAX && hasRoom(); reads++) {
       more = await this.#fill('backward', true);
@@ -129,7 +131,10 @@ export class AuditSearch {
         starts.set(source, position);
         found++;
       }
-    for (const source of this.#sources) [source.reader.position, source.matches] = [starts.get(source) ?? START, []];
+    for (const source of this.#sources) {
+source.reader.position = starts.get(source) ?? START;
+source.matches = [];
+}
     return found;
   }
 

@@ -62,7 +62,8 @@ function smartConditions(disk: DiskReport, troubles: EventState['troubles'] = {}
     found.set(`smart:${disk.id}`, smart ? warning('smart-failing', 'is about to fail, according to SMART. Replace it.') : 'unknown');
   for (const measure of SMART_MEASURES) {
     const { kind, field, text, remedy } = measure;
-    const [key, amount] = [`${kind}:${disk.id}`, readings?.[field] ?? null];
+    const key = `${kind}:${disk.id}`;
+const amount = readings?.[field] ?? null;
     if (amount === null) found.set(key, 'unknown');
     else if (isAlarming(measure, readings, key in troubles))
       found.set(key, { ...warning(kind, `reports ${text(amount)} through SMART. ${remedy}`), amount });

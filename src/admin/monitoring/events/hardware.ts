@@ -73,7 +73,9 @@ export async function withSmart(known: Known, signal: AbortSignal): Promise<Know
   const ended = await runHelper(words, { timeoutMs: SMART_TIMEOUT_MS, signal }).catch(ignoreFailure);
   if (signal.aborted) return known;
   const told = parseSmartctl(ended?.output ?? '');
-  const [passed, asleep, readings] = [told.smart_status?.passed, isAsleep(told), { ...readingsOf(told) }];
+  const passed = told.smart_status?.passed;
+const asleep = isAsleep(told);
+const readings = { ...readingsOf(told) };
   for (const measure of SMART_MEASURES)
     if (measure.field !== 'temperature_celsius' && (asleep || isAlarming(measure, known.readings)))
       readings[measure.field] ??= known.readings?.[measure.field] ?? null;

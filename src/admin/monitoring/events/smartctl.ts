@@ -6,7 +6,8 @@ import { HARD_DISK_CELSIUS_WARNED, SSD_CELSIUS_WARNED } from './limits.js';
 
 const maybe = <Schema extends v.GenericSchema>(schema: Schema): v.GenericSchema<unknown, v.InferOutput<Schema> | undefined> =>
   v.fallback(v.optional(schema), undefined);
-const [count, text] = [maybe(integer(0)), maybe(v.string())];
+const count = maybe(integer(0));
+const text = maybe(v.string());
 /** Devices without a sensor report 0 or 255. */
 const celsius = maybe(integer(1, 150));
 const errors = maybe(v.object({ total_uncorrected_errors: count }));

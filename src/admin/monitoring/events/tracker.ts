@@ -45,7 +45,8 @@ export class EventTracker {
   /** @param last no status follows, so damage that was found is reported without waiting */
   observe(status: StatusReport, damage: DamageCounts, last = false, ofCluster: Conditions = new Map()): void {
     const state = this.#state;
-    const [now, nowMs] = [this.#clock.now().seconds, this.#clock.monotonicMs()];
+    const now = this.#clock.now().seconds;
+const nowMs = this.#clock.monotonicMs();
     const before = state.health;
     state.health = status.health;
     recordJobs(state, now, status);

@@ -18,7 +18,8 @@ export class SharedStatus {
   /** Resolves with the status in progress or else a new one, and with undefined if that fails or takes longer than `waitMs`. */
   next(waitMs: number): Promise<StatusReport | undefined> {
     const starts = this.#waiting === undefined;
-    const waiting = (this.#waiting ??= new Set());
+    this.#waiting ??= new Set();
+const waiting = this.#waiting;
     return new Promise((resolve) => {
       const cancel = this.clock.after(waitMs, () => end(undefined));
       const end: Waiter = (status) => {

@@ -39,7 +39,8 @@ function addMount(scrape: Scrape, sources: MetricsSources): void {
   const mount = sources.mount();
   scrape.gauge('mounted', 'Whether the pool is mounted.', mount !== undefined);
   if (mount === undefined) return;
-  const [{ read, write }, { failures, underWay, openFiles }] = [mount.traffic(), mount.stats()];
+  const { read, write } = mount.traffic();
+const { failures, underWay, openFiles } = mount.stats();
   scrape.histogram('mount_request_duration_seconds', 'The time from reading a FUSE request to answering it.', mount.operations());
   scrape.counter('mount_errors_total', 'The FUSE requests that failed with an I/O error.', failures);
   scrape.counter('mount_read_bytes_total', 'The bytes that were read through the mount.', read.bytes);

@@ -31,7 +31,10 @@ export class S3Meters {
 
   record({ notes: { operation = UNKNOWN, directBytes = 0 }, method, status, durationMs, bytesIn, bytesOut }: EndedRequest): void {
     let meter = this.#meters.get(operation);
-    if (meter === undefined) this.#meters.set(operation, (meter = new OperationMeter()));
+    if (meter === undefined) {
+meter = new OperationMeter();
+this.#meters.set(operation, meter);
+}
     meter.done(durationMs, status >= 500);
     this.#responses[status < 300 ? '2xx' : status < 400 ? '3xx' : status < 500 ? '4xx' : '5xx']++;
     this.#directBytes[method === 'GET' ? 'read' : 'write'] += directBytes;

@@ -98,7 +98,8 @@ function addDisks(scrape: Scrape, disks: readonly DiskReport[]): void {
   });
   const states = disks.flatMap(({ number, state }) => stateSet('state', DISK_STATES, state, { disk: number }));
   const failing = perDisk(({ hardware }) => (typeof hardware?.smart === 'string' ? hardware.smart === 'failing' : null));
-  const [planned, shardBytes] = [perDisk((each) => each.taken_offline === true), perDisk((each) => each.shard_bytes)];
+  const planned = perDisk((each) => each.taken_offline === true);
+const shardBytes = perDisk((each) => each.shard_bytes);
   const errors = perDisk((each) => each.errors);
   scrape.gauge('disk_info', 'Describes a disk. The value is always 1.', info);
   scrape.gauge('disk_state', 'The current state of a disk has the value 1.', states);

@@ -28,7 +28,8 @@ function transfersOf(all: readonly OperationStats[], bytes: number, names?: read
 }
 
 function read({ clock, mount: mounted, s3Counters }: FrontEndSources): Reading {
-  const [mount, s3] = [mounted(), s3Counters()];
+  const mount = mounted();
+const s3 = s3Counters();
   return {
     monotonicMs: clock.monotonicMs(),
     mount: mount && { ...mount.traffic(), requests: transfersOf(mount.operations(), 0).operations },

@@ -56,7 +56,7 @@ export async function reportClasses(
   const group = await indexGroup(pool.index);
   return {
     status: {
-      ...{ classes: reports, index: survival.index, awaiting_conversion: queue },
+      classes: reports, index: survival.index, awaiting_conversion: queue,
       disks_may_fail: Math.min(...reports.map((each) => each.survives_now)),
       survival: { ...survival.details, ...(group !== '' && { index_group: group }) },
     },

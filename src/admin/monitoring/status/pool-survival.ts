@@ -89,7 +89,8 @@ export class PoolSurvival {
 
   /** Describes whatever has less parity than its class calls for. */
   *shortfalls(): Generator<string> {
-    const [{ defined }, { membership }] = [this.pool.namespace.classes, this.pool.diskSet];
+    const { defined } = this.pool.namespace.classes;
+const { membership } = this.pool.diskSet;
     const losses = (count: number): string => (count === 0 ? 'no lost disk' : `only ${plural(count, 'lost disk')}`);
     const moved = this.pool.namespace.metadataStore.features.has('loans')
       ? '. Data of a moved bucket follows the class of its new partition'

@@ -20,6 +20,7 @@ export function withUnusableSpace(
   });
   if (membership === undefined || disks.some(({ active, totalBytes }) => active && totalBytes === 0))
     return { warnings, unusable_bytes: null };
-  const [forecast, layouts] = [new Forecast(disks), classes?.all() ?? [{ ...membership, group: '' }]];
+  const forecast = new Forecast(disks);
+const layouts = classes?.all() ?? [{ ...membership, group: '' }];
   return { warnings: [...warnings, ...forecast.warnings(layouts)], unusable_bytes: forecast.unusableBytes(layouts) };
 }

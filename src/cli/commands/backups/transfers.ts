@@ -69,7 +69,8 @@ function untilChange(pipe: BytePipe): Promise<void> {
       stop();
       resolve();
     };
-    const [timer, stop] = [setTimeout(done, IDLE_MS), pipe.watch(done)];
+    const timer = setTimeout(done, IDLE_MS);
+const stop = pipe.watch(done);
   });
 }
 

@@ -16,7 +16,8 @@ import { readText, unitFolder } from '../mounting/system.js';
 
 export async function warnOfKeyFile({ folders, output, pool, remote }: Session, file: string | undefined, address: string): Promise<void> {
   if (remote || file === undefined || file === STANDARD_INPUT || (await stat(file).catch(ignoreFailure))?.isFile() !== true) return;
-  const [resolver, mounts] = [await pathResolver(), await mountTable()];
+  const resolver = await pathResolver();
+const mounts = await mountTable();
   const { path } = await resolver(file);
   const device = mountOf(mounts, path)?.device;
   const holdsKey = async (place: string): Promise<boolean> => {

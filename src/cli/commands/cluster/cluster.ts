@@ -103,7 +103,8 @@ Example:
   const found = await withEtcd({ name, etcd }, (kv) =>
     createCluster(kv, { name, partitions, leaseSeconds, code, disks, secrets, progress }),
   );
-  const [warnings, notes] = [[...etcdWarnings(etcd), ...found], [describeZoneLoss(code, zones)]];
+  const warnings = [...etcdWarnings(etcd), ...found];
+const notes = [describeZoneLoss(code, zones)];
   output.warnings(warnings);
   output.line(
     `Cluster "${name}" is ready: ${plural(disks.length, 'store')}, code ${formatCode(code)}, ${plural(partitions, 'partition')}.`,
@@ -285,7 +286,8 @@ This command then makes it forget the cluster.`,
 
 /** The other hosts are not told. `cluster retire` is what takes a host's store and member of etcd out of a cluster. */
 async function forget(context: Context, host: Host, given: { node: string | undefined; force: true | undefined }): Promise<void> {
-  const [{ folders, output }, { cluster, name, id }] = [context, host];
+  const { folders, output } = context;
+const { cluster, name, id } = host;
   const isRemoved = (await knownHosts(host))?.hosts.some((each) => each.id === id && each.state === 'removed') === true;
   if ((given.node ?? name) !== name || !(isRemoved || given.force))
     refuse(

@@ -93,7 +93,7 @@ function timeoutSecondsOf(text: string): number {
 /** Returns the options that lead to these settings, as they are typed in a shell. */
 export function formatEtcdOptions({ endpoints, caFile, certFile, keyFile, user, passwordFile, timeoutSeconds }: EtcdSettings): string {
   const values = {
-    ...{ '': endpoints.join(','), '-ca': caFile, '-cert': certFile, '-key': keyFile, '-user': user, '-password-file': passwordFile },
+    '': endpoints.join(','), '-ca': caFile, '-cert': certFile, '-key': keyFile, '-user': user, '-password-file': passwordFile,
     '-timeout': timeoutSeconds === undefined ? undefined : `${timeoutSeconds}s`,
   };
   const typed = (word: string): string => (/^[\w/:,.+-]+$/.test(word) ? word : shellWord(word));

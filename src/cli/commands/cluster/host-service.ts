@@ -28,7 +28,8 @@ const usesSystemd = async (): Promise<boolean> => ownUid() === 0 && !process.env
 
 /** Starts whatever of the host does not run. Resolves with whether it will also start at boot. */
 export async function startHost(context: Context, host: Host): Promise<boolean> {
-  const [running, isService] = [await findProcess(host, 'host'), await usesSystemd()];
+  const running = await findProcess(host, 'host');
+const isService = await usesSystemd();
   if (running !== undefined) signalProcess(running, 'SIGUSR2');
   if (isService) {
     const options = await unitOptions(context, storePool(host.cluster), undefined, { options: [], scrub: 'off' });

@@ -108,7 +108,8 @@ be installed. If the command is interrupted, repeat it.`,
     refuse('EINVAL', `code ${formatCode(code)} needs ${code.k + code.m} hosts`, 'Raise --hosts, or choose a smaller code.');
   checkCode(code, Array.from({ length: hosts }));
   const partitions = inRange(given.partitions ?? String(hosts), '--partitions', 1, PARTITIONS_MAX);
-  const [wanted, plan] = [await wantedHost(name, given), { hosts, code: formatCode(code), partitions, lease: leaseSecondsOf(given.lease) }];
+  const wanted = await wantedHost(name, given);
+const plan = { hosts, code: formatCode(code), partitions, lease: leaseSecondsOf(given.lease) };
   const { prepareFounder, foundCluster } = await import('../../../cluster/hosts/set-up.js');
   const { host, store } = await prepareFounder(folders, { ...wanted, plan });
   const isService = await startHost(context, host);
@@ -116,7 +117,8 @@ be installed. If the command is interrupted, repeat it.`,
   await beginAction(context, storePool(name), 'cluster-create', plan)('ok');
   const expires = nowSeconds() + INVITATION_SECONDS;
   await updateFile(host.files.invitation, `${await issueInvitation(host, expires)}\n`);
-  const [warnings, next] = [warningsOf(wanted, store), nextLine(wanted)];
+  const warnings = warningsOf(wanted, store);
+const next = nextLine(wanted);
   const { overhead, hostsMayFail, lines } = describeProtection(hosts, code, parseCode(store.code));
   output.warnings(warnings);
   output.line(`Cluster "${name}" has its first host, "${host.name}". It serves once it has ${hosts}.`);
@@ -146,7 +148,8 @@ Anyone who has the invitation and can reach this host may join until it
 expires, and then controls the cluster.`,
   examples: ['big >invitation'],
 }).action(async ({ context, folders, output, pool }, given) => {
-  const [host, expires] = [await readHost(folders, pool), nowSeconds() + given.expires];
+  const host = await readHost(folders, pool);
+const expires = nowSeconds() + given.expires;
   const invitation = await issueInvitation(host, expires);
   await beginAction(context, storePool(pool), 'cluster-invite', { expires })('ok');
   output.line(invitation);

@@ -114,7 +114,7 @@ function printHosts(output: Output, hosts: readonly HostReport[]): void {
   const rows = hosts.flatMap(({ name, online, leaving, code, disks }) =>
     disks.map(({ path, state, size_bytes: size, used_bytes: used }, at) => [
       ...(at > 0 ? ['', '', ''] : [name, `${onlineWord(output, online)}${leaving ? ' (leaving)' : ''}`, code]),
-      ...[path, state === 'online' ? state : output.colours.yellow(state), formatSize(size), formatSize(used)],
+      path, state === 'online' ? state : output.colours.yellow(state), formatSize(size), formatSize(used),
     ]),
   );
   output.line();

@@ -71,7 +71,8 @@ Example:
   const work: Work<number> = async (client) => {
     await requestJob(client, 'check', 'start', { depth: data ? 'frames' : quick ? 'none' : 'headers', repair: repairs, says: repairs });
     const result = resultOf(await watchJob(output, client, 'check', repairs ? repairPrinter(client, output) : undefined));
-    const [found, repaired] = [await all(client, 'found'), await all(client, 'repaired')];
+    const found = await all(client, 'found');
+const repaired = await all(client, 'repaired');
     const left = repairs ? await all(client, 'left') : found;
     const unverified = result.metadata?.unverified ?? 0;
     const { health, problems } = await requestStatus(client);
@@ -125,7 +126,9 @@ function print(
   lists: Record<Exclude<FindingList, 'steps'>, Finding[]>,
   mention: Mention,
 ): void {
-  const [{ colours }, { found, repaired, left }, scope] = [output, lists, scopeOf(result)];
+  const { colours } = output;
+const { found, repaired, left } = lists;
+const scope = scopeOf(result);
   if (result.total === 0) return output.line(`Checked ${scope}. The check found no new fault, but the pool has problems:`);
   for (const finding of found) printFinding(output, finding, mention);
   if (result.total > found.length) output.line(`… and ${result.total - found.length} more.`);

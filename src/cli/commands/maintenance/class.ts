@@ -215,7 +215,8 @@ export async function followConversion(context: Context, client: Client, pool: s
     if (how.watch) await printSurvival(context, client);
     return false;
   }
-  const [{ output }, waits] = [context, how.watch ?? how.unmounted];
+  const { output } = context;
+const waits = how.watch ?? how.unmounted;
   const isPaused = (await requestJob(client, 'convert', 'status')).job.state === 'paused';
   if (isPaused) output.line(`The conversion of existing data is paused. Resume it with: ostraka class convert ${pool} --resume`);
   else if (!waits) output.line(`Existing data is converted in the background. Watch it with: ostraka class convert ${pool} --watch`);

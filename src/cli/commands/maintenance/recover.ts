@@ -189,10 +189,14 @@ const resultDocument = (report: Pick<RecoveryReport, 'lostFiles'> | undefined): 
   report ? { ...report, lostFiles: typedPaths(report.lostFiles) } : null;
 
 function stepPrinter(output: Output): RecoveryOptions['progress'] {
-  let [last, counters] = ['', new Progress(systemClock)];
+  let last = '';
+let counters = new Progress(systemClock);
   return (step, work) => {
     const begins = step !== last;
-    if (begins) [last, counters] = [step, new Progress(systemClock)];
+    if (begins) {
+last = step;
+counters = new Progress(systemClock);
+}
     if (work === undefined) {
       if (begins) output.note(step);
       return;
@@ -303,7 +307,7 @@ async function recoverWithoutEtcd(context: Context, target: FoundCluster, disk: 
     });
     try {
       const plans = await planClusterRecovery({
-        ...{ folders, name, kv, disks, log: () => undefined, progress: stepPrinter(output) },
+        folders, name, kv, disks, log: () => undefined, progress: stepPrinter(output),
         unlock: async (definition, lists) => {
           if (definition.encryption !== undefined) return (await unlockSlots(context, definition, lists)).keys;
           if (context.keyFile !== undefined) refuse('EINVAL', `a key was given, but cluster "${name}" is not encrypted`);

@@ -203,7 +203,8 @@ async function listOfCluster({ context, output }: Session): Promise<Listed> {
 async function testPool({ context, folders, pool }: Session, id: number | undefined): Promise<Tested> {
   const results = await askDaemon(context, pool, { verb: 'alert-test', id }).catch(warnIfOld(context));
   if (results !== undefined) return results;
-  const [definition, { signal }] = [await readDefinition(folders, pool), new AbortController()];
+  const definition = await readDefinition(folders, pool);
+const { signal } = new AbortController();
   return audited(context, pool, 'alert-test', { id }, async () =>
     sendTest(chooseReceivers(await readReceivers(folders, pool), id), definition, 'unknown', signal),
   );

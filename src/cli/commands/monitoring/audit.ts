@@ -83,7 +83,8 @@ async function searchFiles(context: Context, name: string, options: SearchOption
   const keys = await unlockPool(context, await readDefinition(folders, name));
   const search = new AuditSearch(poolPaths(folders, name).audit, options, systemClock, cipherFor('audit', { keys, random: systemRandom }));
   const follows = options.follow === true;
-  let [printed, dropped] = [0, 0];
+  let printed = 0;
+let dropped = 0;
   const warnOfDropped = (): void => {
     if (search.dropped > dropped)
       output.warning(`the daemon dropped ${plural(search.dropped - dropped, 'line')} in the part of the log that was searched.`);
@@ -128,7 +129,8 @@ async function searchRemotely<Cursor>(output: Output, pages: Pages<Cursor>, opti
     const page: Page<Cursor> = await pages(filter, from);
     found.push(...page.items.filter((line) => Date.parse(line.time) < untilMs && matches(options, line)));
     if (found.length > REMOTE_LINES_MAX) refuse('E2BIG', `more than ${REMOTE_LINES_MAX} lines match`, 'Narrow the search, or give --last.');
-    [from, hasGaps] = [page.next, hasGaps || page.has_gaps];
+    from = page.next;
+hasGaps = hasGaps || page.has_gaps;
     if (from !== null) output.progress('searching', { details: [plural(found.length, 'line')] });
   }
   const lines = found.slice(0, last).reverse();

@@ -70,7 +70,8 @@ async function storedEvents(folders: Folders, name: string): Promise<NewEvents> 
     const state = await readEventState(folders, pool);
     // A history that has begun again has new ids.
     const after = known?.since === state.since ? lastEventId(known) : 0;
-    [version, known] = [current, state];
+    version = current;
+known = state;
     return state.events.filter(({ id }) => id > after);
   };
 }

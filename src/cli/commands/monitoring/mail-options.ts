@@ -14,7 +14,8 @@ export const MAIL = {
   '--mail-from <ADDRESS>': 'the sender, with --smtp; by default the user, or else the recipient',
 } as const;
 
-const [SUBMISSION_PORT, TLS_PORT] = [587, 465];
+const SUBMISSION_PORT = 587;
+const TLS_PORT = 465;
 
 /** No message quotes the text, which may hold a password. @throws OperatingError EINVAL */
 export function parseSmtpServer(text: string, security?: SmtpServer['security']): SmtpServer {

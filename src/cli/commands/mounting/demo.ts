@@ -39,7 +39,8 @@ export const demo = command('demo', 'mount a demo pool of six directories until 
   },
   examples: ['/tmp/ostraka'],
 }).action(async ({ context, folders, output }, given) => {
-  const [port, consolePort] = [parseListen(given.port).port, parseListen(given.consolePort).port];
+  const port = parseListen(given.port).port;
+const consolePort = parseListen(given.consolePort).port;
   const disks = await preparePool(context);
   await forgetPorts(folders, port, consolePort);
   const mountpoint = given.mountpoint === undefined ? join(homedir(), 'ostraka') : resolve(given.mountpoint);

@@ -153,7 +153,8 @@ export async function unitOptions(
   const stores = places.some(isStoreAddress);
   const disks = await Promise.all(places.filter((place) => !isStoreAddress(place)).map(physical));
   const table = await mountTable();
-  const [mounted, listed] = [new Set(table.map((each) => each.mountpoint)), await fstab(physical)];
+  const mounted = new Set(table.map((each) => each.mountpoint));
+const listed = await fstab(physical);
   // The file system of the key is wanted like those of the disks.
   const keyPath = key?.file ?? key?.credential ?? definition.encryption?.keyFile;
   const keyPlaces = keyPath === undefined ? [] : [await physical(keyPath)];
@@ -195,7 +196,8 @@ async function partitionPools(
     throw new OperatingError('EINVAL', 'the service of a cluster runs its node, for all partitions and without a mount point', {
       hint: `Run: ostraka systemd install ${cluster.name} --serve`,
     });
-  const [defined, pools] = [await definedPools(folders), [cluster.name]];
+  const defined = await definedPools(folders);
+const pools = [cluster.name];
   while (defined.includes(partitionName(cluster.name, pools.length))) pools.push(partitionName(cluster.name, pools.length));
   return pools;
 }

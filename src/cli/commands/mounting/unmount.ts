@@ -65,7 +65,10 @@ async function stopDaemon({ folders, output }: Context, definition: PoolDefiniti
   const observer = await ControlClient.connect((await daemonPaths(folders, definition)).socket);
   let printed = '';
   const note = (progress: StopProgress): void => {
-    if (progressText(progress) !== printed) output.note((printed = progressText(progress)));
+    if (progressText(progress) !== printed) {
+printed = progressText(progress);
+output.note(printed);
+}
   };
   // The poll fails if the daemon has exited, or is too old to know this request.
   const poll = (): unknown => observer?.request({ verb: 'stop-progress' }).then(note, ignoreFailure);

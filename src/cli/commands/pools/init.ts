@@ -95,7 +95,7 @@ export const register = command('import', 'register an existing pool on this mac
 }).action(async ({ context, folders, output }, { disk: directories, name: wanted, rememberKeyFile, force }) => {
   const keyFile = rememberKeyFile && (await pathToRemember(context.keyFile));
   const { definition, missing } = await importPool({
-    ...{ folders, directories, name: wanted, keyFile, force },
+    folders, directories, name: wanted, keyFile, force,
     verifyKey: async (pool, superblocks) => {
       if (pool.encryption !== undefined) await unlockSlots(context, pool, slotListsOf(superblocks));
       else if (context.keyFile !== undefined) throw notEncrypted(pool);
@@ -128,7 +128,8 @@ function parseGroupAssignments(given: readonly string[], disks: readonly string[
   for (const text of given) {
     const at = text.lastIndexOf('=');
     if (at < 0) refuse('EINVAL', `"${text}" is not a valid group assignment`, 'Give DIR=GROUP.');
-    const [path, group] = [resolvePlace(text.slice(0, at)), parseGroup(text.slice(at + 1))];
+    const path = resolvePlace(text.slice(0, at));
+const group = parseGroup(text.slice(at + 1));
     const number = disks.findIndex((disk) => resolvePlace(disk) === path) + 1;
     if (number === 0)
       throw new OperatingError('EINVAL', 'a group is given for a directory that is not a disk of this pool', {

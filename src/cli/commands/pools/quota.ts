@@ -93,7 +93,8 @@ hard link from one quota into another also fails with EXDEV.`,
     ],
   }).action(async ({ context, output }, { pool, dir = '', bytes, inodes, wait = true, ...given }) => {
     if (bytes === undefined && inodes === undefined) refuse('EINVAL', 'no limit is given', 'Give --bytes, --inodes, or both.');
-    const [holder, limits] = [await holderOf(context, given), { bytes, inodes }];
+    const holder = await holderOf(context, given);
+const limits = { bytes, inodes };
     const set = await (holder === undefined ? setDirectory(context, pool, dir, limits, wait) : setHolder(context, holder, limits, wait));
     if (output.wantsJson) output.json(set);
     else print(output, [set], '');

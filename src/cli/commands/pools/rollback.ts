@@ -89,7 +89,8 @@ async function rollBack(
   target: SnapshotPath,
 ): Promise<{ state: RollbackState; failures: RollbackItem[]; omissions: RollbackItem[] }> {
   const startMs = systemClock.monotonicMs();
-  const [failures, omissions]: [RollbackItem[], RollbackItem[]] = [[], []];
+  const failures: RollbackItem[] = [];
+const omissions: RollbackItem[] = [];
   let state: RollbackState = { present: null, restored: 0, removed: 0, moved: 0, failed: 0, omitted: 0, fraction: 0 };
   try {
     for await (const page of taskPages(client, { verb: 'snapshot-rollback', ...target })) {

@@ -61,7 +61,8 @@ function parseChanges(changes: readonly string[], defaults: StoredSettings): Sto
   const changed: StoredSettings = {};
   for (const text of changes) {
     const at = text.indexOf('=');
-    const [key, value] = [settingKey(text.slice(0, at)), text.slice(at + 1)];
+    const key = settingKey(text.slice(0, at));
+const value = text.slice(at + 1);
     Object.assign(changed, key.parse(value === 'default' ? key.format(effectiveSettings(defaults)) : value));
   }
   return changed;
@@ -95,7 +96,8 @@ async function exchange(
   };
   const pool = { mounted: false, reached: false };
   const work: Work<AnswerOf<'settings'>> = (client, { unmounted }) => {
-    [pool.reached, pool.mounted] = [true, !unmounted];
+    pool.reached = true;
+pool.mounted = !unmounted;
     return client.request(request);
   };
   let answer: AnswerOf<'settings'>;

@@ -42,7 +42,8 @@ async function ask(client: Client, place: Place): Promise<Omit<WhereAnswer, 'nex
 
 /** Returns the size of the file's data in these blobs, and its share of their stored size. */
 function sizesOf(blobs: readonly BlobPlace[]): [fileBytes: number, storedBytes: number] {
-  let [fileBytes, storedBytes] = [0, 0];
+  let fileBytes = 0;
+let storedBytes = 0;
   for (const { file_bytes: bytes, content_bytes: content = 1, stored_bytes: stored = 1 } of blobs) {
     fileBytes += bytes;
     storedBytes += content === 0 ? bytes : (bytes * stored) / content;

@@ -33,7 +33,8 @@ export function rangeLines({ ranges, move }: Omit<RangesReport, 'bucket'>): stri
 
 async function untilMoved({ output, pool, read }: Session, started: RangesReport): Promise<RangesReport> {
   const name = started.bucket;
-  let [report, goodMs] = [started, systemClock.monotonicMs()];
+  let report = started;
+let goodMs = systemClock.monotonicMs();
   while (report.move !== null) {
     await systemClock.sleep(POLL_MS);
     const answer = await read((client) => client.request({ verb: 'bucket-ranges', name })).catch(asOperatingError);
@@ -52,7 +53,8 @@ async function untilMoved({ output, pool, read }: Session, started: RangesReport
 }
 
 async function finish(session: Session, started: RangesReport, waits: boolean): Promise<void> {
-  const [{ output, pool }, to] = [session, started.move?.to];
+  const { output, pool } = session;
+const to = started.move?.to;
   const report = waits ? await untilMoved(session, started) : started;
   for (const line of rangeLines(report)) output.line(line);
   if (to !== undefined)

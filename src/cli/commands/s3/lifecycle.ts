@@ -87,7 +87,8 @@ exist already. They take effect within a minute: try --dry-run first.`,
       'photos site --file rules.json',
     ],
   }).action(async ({ output, ask, read }, { bucket, rule, file, ...given }) => {
-    const [dryRun, change] = [dryRunOf(given), await documentOf(rule, file, given)];
+    const dryRun = dryRunOf(given);
+const change = await documentOf(rule, file, given);
     if (dryRun === undefined) printRules(output, await ask({ verb: 'lifecycle-set', bucket, ...change }));
     else await read((client) => run(output, client, bucket, { ...dryRun, ...change }));
   }),

@@ -18,7 +18,8 @@ import { present } from '../../shared/values.js';
 import { minioDifferences } from './minio-differences.js';
 
 /** The command looks at the first interval, which grows to the second. */
-const [POLL_MS_MIN, POLL_MS_MAX] = [20, 250];
+const POLL_MS_MIN = 20;
+const POLL_MS_MAX = 250;
 const AGAIN = 'Run the command again to continue.';
 const HIDDEN_KEYS =
   'MinIO does not list a key such as a/b while it has an object a. Before you switch, look for such keys as "Moving in from MinIO" in the manual shows.';
@@ -55,7 +56,8 @@ async function watched(client: Client, output: Output, buckets: readonly string[
     else if (bytes > rate.doneBytes) rate.advance(bytes - rate.doneBytes);
     const whole = fractionOf(runs);
     if (whole !== null) first ??= { fraction: whole, atMs: systemClock.monotonicMs() };
-    const [gained, seconds] = [(whole ?? 0) - (first?.fraction ?? 0), (systemClock.monotonicMs() - (first?.atMs ?? 0)) / 1000];
+    const gained = (whole ?? 0) - (first?.fraction ?? 0);
+const seconds = (systemClock.monotonicMs() - (first?.atMs ?? 0)) / 1000;
     const versions = sum(runs, (run) => run.done_versions);
     output.progress(active.length > 0 && active.every(({ state }) => state === 'verifying') ? 'verifying' : 'migrating', {
       fraction: whole ?? fractionOf(active) ?? undefined,
@@ -98,8 +100,8 @@ async function report({ output, pool }: Session, client: Client, runs: readonly 
   const buckets: (Migration & { readonly problems: readonly Problem[] })[] = [];
   for (const run of runs) buckets.push({ ...run, problems: await problemsOf(client, run) });
   const rows = runs.map((run) => [
-    ...[run.bucket, run.dry_run && run.state === 'complete' ? 'dry run' : run.state, run.total_versions, run.copied_versions],
-    ...[formatBytes(run.copied_bytes), run.updated_versions + run.changed_settings, run.removed_versions, run.left_out, run.failures],
+    run.bucket, run.dry_run && run.state === 'complete' ? 'dry run' : run.state, run.total_versions, run.copied_versions,
+    formatBytes(run.copied_bytes), run.updated_versions + run.changed_settings, run.removed_versions, run.left_out, run.failures,
   ]);
   if (rows.length > 0)
     output.table(
@@ -128,7 +130,8 @@ async function report({ output, pool }: Session, client: Client, runs: readonly 
 
 /** If the only bucket is refused, or the source cannot be used at all, that is the command's error. */
 async function start(client: Client, request: Start, buckets: readonly string[]): Promise<{ begun: Migration[]; refused: Refused[] }> {
-  const [begun, refused] = [new Array<Migration>(), new Array<Refused>()];
+  const begun = new Array<Migration>();
+const refused = new Array<Refused>();
   for (const bucket of buckets)
     try {
       begun.push(await client.request({ ...request, bucket }));

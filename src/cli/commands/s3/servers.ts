@@ -218,7 +218,8 @@ export async function configure<R extends ControlRequest<'s3' | 'console' | 'web
 ): Promise<AnswerOf<R['verb']> | undefined> {
   const answer = await askDaemon(context, pool, request);
   if (answer !== undefined) return answer;
-  const [{ verb, settings }, definition] = [request, await readDefinition(folders, pool)];
+  const { verb, settings } = request;
+const definition = await readDefinition(folders, pool);
   if (definition.cluster !== undefined && needsNode) throw nodeNotRunning(pool, definition.cluster);
   await refuseWaitingMount(definition);
   await refuseOpenPool(definition);

@@ -47,7 +47,7 @@ async function readOption(file: string | undefined, what: string): Promise<strin
 async function settingsOf(given: Given<typeof OPTIONS>): Promise<Omit<ControlRequest<'sso-edit'>, 'verb' | 'name'>> {
   const { label, nameClaim, groupsClaim, policyClaim, allowHttp, console, clientAuth, uid, gid } = given;
   return {
-    ...{ label, nameClaim, groupsClaim, policyClaim, allowHttp, console, clientAuth, uid, gid },
+    label, nameClaim, groupsClaim, policyClaim, allowHttp, console, clientAuth, uid, gid,
     scopes: given.scope,
     audiences: given.audience,
     groupMap: given.mapGroup?.filter((text) => text !== '').map(parseMapping),
@@ -76,7 +76,9 @@ function printProvider(output: Output, report: ProviderReport): void {
 function printTest(output: Output, { issuer, key_count: keys, person, warnings }: ProviderTestReport): void {
   output.line(`${issuer} answers, and publishes ${plural(keys, 'key')}.`);
   if (person !== null) {
-    const [groups, policies, claims] = [formatNames(person.groups), formatNames(person.policies), formatNames(person.claims)];
+    const groups = formatNames(person.groups);
+const policies = formatNames(person.policies);
+const claims = formatNames(person.claims);
     output.fields({ person: person.name, user: person.user, groups, policies, admin: person.administrator ? 'yes' : 'no', claims });
   }
   output.warnings(warnings);

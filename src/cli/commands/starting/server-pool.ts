@@ -40,7 +40,8 @@ export interface WantedPool {
 
 /** Expands MinIO's {1...4}, and the shell's {1..4} and {a,b} where no shell has. @throws OperatingError EINVAL */
 export function expandDirectories(words: readonly string[]): string[] {
-  const [left, found] = [[...words], [] as string[]];
+  const left = [...words];
+const found: string[] = [];
   for (let word = left.shift(); word !== undefined; word = left.shift()) {
     if (/^\w+:\/\//.test(word))
       refuse(

@@ -34,7 +34,8 @@ interface Root {
 }
 
 async function variable(session: Session, name: string): Promise<string | undefined> {
-  const [value, file] = [process.env[name], process.env[`${name}_FILE`]];
+  const value = process.env[name];
+const file = process.env[`${name}_FILE`];
   if (!file) return value || undefined;
   if (value) refuse('EINVAL', `both ${name} and ${name}_FILE are set`, 'Set one of them.');
   return readPassword(session, file, `${name}_FILE`, 'once');
@@ -42,10 +43,8 @@ async function variable(session: Session, name: string): Promise<string | undefi
 
 /** Also removes the variables, so that neither the daemon nor a program that it runs gets them. */
 async function takeRoot(session: Session): Promise<Root> {
-  const [user, password] = [
-    (await variable(session, 'OSTRAKA_ROOT_USER')) ?? (await variable(session, 'MINIO_ROOT_USER')),
-    (await variable(session, 'OSTRAKA_ROOT_PASSWORD')) ?? (await variable(session, 'MINIO_ROOT_PASSWORD')),
-  ];
+  const user = (await variable(session, 'OSTRAKA_ROOT_USER')) ?? (await variable(session, 'MINIO_ROOT_USER'));
+const password = (await variable(session, 'OSTRAKA_ROOT_PASSWORD')) ?? (await variable(session, 'MINIO_ROOT_PASSWORD'));
   for (const prefix of PREFIXES) Reflect.deleteProperty(process.env, `${prefix}_ROOT_PASSWORD`);
   if (user === undefined || password === undefined)
     refuse('EINVAL', 'the server has no default credentials', 'Set OSTRAKA_ROOT_USER and OSTRAKA_ROOT_PASSWORD, or their _FILE forms.');
@@ -112,7 +111,8 @@ Example:
   const stopping = new AbortController();
   // The first process of a container gets no signal for which it has no handler.
   for (const name of ['SIGTERM', 'SIGINT', 'SIGHUP']) process.on(name, () => stopping.abort());
-  const [root, buckets] = [await takeRoot(session), given.bucket ?? []];
+  const root = await takeRoot(session);
+const buckets = given.bucket ?? [];
   const { tls, ...listen } = listeningOf({ ...given, listen: given.listen ?? given.address ?? s3Listen() });
   const options = {
     listen,
@@ -122,7 +122,8 @@ Example:
   await checkCertificate({ ...listen, tls });
   for (const name of buckets) checkBucketName(name);
   if (given.name !== undefined) checkPoolName(given.name);
-  const [directories, witness] = [expandDirectories(given.dir), expandDirectories(given.witness ?? [])];
+  const directories = expandDirectories(given.dir);
+const witness = expandDirectories(given.witness ?? []);
   const definition = await serverPool(session, { ...given, directories, witness });
   const { name: pool } = definition;
   const folders = await foldersOfPool(session.folders, pool);

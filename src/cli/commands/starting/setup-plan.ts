@@ -69,13 +69,15 @@ async function mountStep({ folders, output, keyFile }: Context, { name, existing
       `pool "${name}" is ${status.mountpoint === null ? 'served without a mount' : `mounted at ${status.mountpoint}`}`,
       `Run "ostraka stop ${name}" first.`,
     );
-  const [key, directory] = [option('--key-file', existing && keyFile), (await exists(mount)) ? [] : [run('mkdir', '-p', mount)]];
+  const key = option('--key-file', existing && keyFile);
+const directory = (await exists(mount)) ? [] : [run('mkdir', '-p', mount)];
   const isInFstab = fstabLinesOf(await readText('/etc/fstab'), name).length > 0;
   if (!boot || isInFstab || !(await isManaged())) {
     if (boot && !isInFstab) output.warning('systemd is not running, so the pool will not be mounted at boot.');
     return { title: 'Mount it', commands: runs ? [] : [...directory, ostraka('mount', name, mount, ...key)], isEssential: true };
   }
-  const [{ service }, isRoot] = [unitNames(name), ownUid() === 0];
+  const { service } = unitNames(name);
+const isRoot = ownUid() === 0;
   const folder = unitFolder(undefined);
   const isEnabled = (
     await Promise.all(['multi-user', 'default'].map((each) => exists(join(folder, `${each}.target.wants`, service))))
@@ -134,7 +136,8 @@ async function keyForBackup(address: string, file: string): Promise<Command[]> {
 
 /** It never changes a backup, because another retention would delete its points. */
 async function backupStep({ folders }: Context, { name, backup, backupKeyFile }: Answers, present: Present['backups']): Promise<Step> {
-  const [title, address] = ['Back up every day', backup === undefined ? undefined : normaliseDestination(backup)];
+  const title = 'Back up every day';
+const address = backup === undefined ? undefined : normaliseDestination(backup);
   if (address === undefined || present.some(({ target }) => target === address)) return { title, commands: [] };
   if (isSshAddress(address)) refuseKey(backupKeyFile);
   const key = isSshAddress(address) ? undefined : resolve(backupKeyFile ?? join(folders.config, `${name}.backup-key`));

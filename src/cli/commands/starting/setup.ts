@@ -75,7 +75,8 @@ For a pool that exists, it adds what is missing. Run it again after a failure.`,
     ({ backups } = present);
     return present;
   });
-  const [pool, steps] = [answers.name, await planOf(session, answers, backups)];
+  const pool = answers.name;
+const steps = await planOf(session, answers, backups);
   const plan = steps.map(({ title, commands }) => ({ title, commands: commands.map(lineOf) }));
   output.remark('');
   for (const { title, commands } of plan) for (const line of [`# ${title}`, ...commands, '']) output.remark(line);

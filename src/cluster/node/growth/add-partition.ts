@@ -70,7 +70,7 @@ function membershipLike({ members: all, k, m, lastNumber }: Membership, name: st
   const members = all
     .filter(({ state }) => state === 'active')
     .map((member) => ({
-      ...{ ...member, id: newUuid(systemRandom) },
+      ...member, id: newUuid(systemRandom),
       directory: member.role === 'witness' ? witnessAddress(name, partition) : siblingAddress(member.directory, partition),
     }));
   const zones = members.filter(({ role }) => role === 'data').map(({ zone }) => zone);

@@ -42,8 +42,8 @@ async function read({ index, namespace, settingsStore, secrets, diskSet }: Pool,
     classes: defined.areUsed ? defined.all() : [],
     quotas: new Map(quotas.map(([owner, { bytesMax = null, inodesMax = null }]) => [owner, { bytesMax, inodesMax }])),
     targets: namespace.outbox.targets().map(({ name, kind, address, destination, buckets, backlogMax, generation, access }) => ({
-      ...{ name, kind, address, destination, buckets, backlogMax, generation },
-      ...{ access: secrets.open(access), dropped: 0, failed: 0 },
+      name, kind, address, destination, buckets, backlogMax, generation,
+      access: secrets.open(access), dropped: 0, failed: 0,
     })),
     backups: (await new Definitions(index, secrets).all()).filter(
       ({ whole, target }) => whole !== undefined && target.sealed === undefined,
@@ -80,8 +80,8 @@ async function apply(
     verifySeconds,
   } of backups)
     await new Definitions(index, secrets).put({
-      ...{ name, whole, path, everySeconds, keep, limit, accounts, expiresOthers, parityPercent, verifySeconds },
-      ...{ target: { ...target, address: partAddress(whole, partition) }, createdSeconds: systemClock.now().seconds, snapshots: [] },
+      name, whole, path, everySeconds, keep, limit, accounts, expiresOthers, parityPercent, verifySeconds,
+      target: { ...target, address: partAddress(whole, partition) }, createdSeconds: systemClock.now().seconds, snapshots: [],
     });
   if (schedule !== undefined) await index.transact((tx) => tx.put(scheduleKey(), Buffer.from(schedule)));
   await index.durable();

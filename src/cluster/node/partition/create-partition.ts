@@ -87,7 +87,8 @@ function guardedBy(kv: KeyValueStore, guard: Condition, refusal: () => Operating
 
 /** Works like `unpublished` for the keys of one partition, which may be in a further etcd. */
 export async function unpublishedLog({ kv, name, partition }: PartitionInEtcd): Promise<GuardedWrite> {
-  const [write, own] = [unpublished({ kv, name }), await kv.logEtcds?.of(partition)];
+  const write = unpublished({ kv, name });
+const own = await kv.logEtcds?.of(partition);
   if (own === undefined) return write;
   const guard = await takeFence(own, partition, newUuid(systemRandom), () => write([]));
   return guardedBy(own, guard, () => new OperatingError('EBUSY', `another process has taken over partition ${partition}`));
@@ -95,7 +96,7 @@ export async function unpublishedLog({ kv, name, partition }: PartitionInEtcd): 
 
 function formMembership({ name, partition, partitions, code, disks }: NewPartition): Membership {
   const member = (number: number, role: Member['role'], directory: string, zone: string | undefined): Member => ({
-    ...{ number, role, directory, zone, id: newUuid(systemRandom) },
+    number, role, directory, zone, id: newUuid(systemRandom),
     state: 'active',
     voter: role === 'witness',
   });

@@ -18,7 +18,9 @@ export async function defineEverywhere(
   given: AnyRequest,
   { count, ask }: Partitions,
 ): Promise<unknown> {
-  const [answers, absent, failed] = [new Array<unknown>(), new Array<OperatingError>(), new Map<number, OperatingError>()];
+  const answers = new Array<unknown>();
+const absent = new Array<OperatingError>();
+const failed = new Map<number, OperatingError>();
   let request: AnyRequest = { ...given, partitions: 'all' };
   for (let partition = 0; partition < count(); partition++)
     try {

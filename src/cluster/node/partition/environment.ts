@@ -82,14 +82,14 @@ export async function partitionEnvironment(options: PartitionEnvironmentOptions)
   let replica: RestorableReplica | undefined;
   const openQuorumLog: OpenQuorumLog = (quorum) =>
     openEtcdLog(quorum, {
-      ...{ ...source, connect, marks, whenFull, logBytesMax, logEtcd, log, ciphers: ciphersOf(keys) },
+      ...source, connect, marks, whenFull, logBytesMax, logEtcd, log, ciphers: ciphersOf(keys),
       nodesReadIncrements: () => nodes.know('incremental-checkpoints'),
       timeoutFactor: definition.cluster && timeoutFactor(definition.cluster.etcd),
       replica: must(replica, 'the working replica is opened before the log'),
       disks: must(quorum.disks, 'a pool passes its disks to the log'),
     });
   return {
-    ...{ clock, random, keys, opener, replicas, owner, ...(chunkCodec && { chunkCodec }), ...(changeDefinition && { changeDefinition }) },
+    clock, random, keys, opener, replicas, owner, ...(chunkCodec && { chunkCodec }), ...(changeDefinition && { changeDefinition }),
     stripeIo: new MixedStripeIo(new NativeStripeIo(definition.code)),
     makeWitness: undefined,
     nodes,

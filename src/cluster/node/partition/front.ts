@@ -155,18 +155,21 @@ export class PartitionFront implements RestOfCluster, SiteCluster {
   /** The daemon calls this once its pool is open, before it serves anything. @throws OperatingError */
   async attach(parts: Parts): Promise<void> {
     const { leadership, socketOf, log } = this.#options;
-    const { store, durable } = (this.#parts = parts);
+    this.#parts = parts;
+const { store, durable } = this.#parts;
     const copyTemplate = async (): Promise<void> => parts.templates?.apply(await this.#caller.call(0, 'template', undefined));
     await introduceIfNew(leadership, (partition) => this.#caller.call(partition, 'partitions', undefined), copyTemplate);
-    const claims = (store.buckets.names = new BucketClaims({ map: this.#map, leadership, buckets: store.buckets, durable, log }));
+    const claims = new BucketClaims({ map: this.#map, leadership, buckets: store.buckets, durable, log });
+store.buckets.names = claims;
     await claims.reconcile();
     await this.#ranges?.start();
     const notices = new AccountNotices(this.#options.kv, leadership.partition, systemClock);
     if (leadership.partition === 0) this.#owned = new OwnedAccounts(store.accounts, leadership, notices, durable);
     else {
-      const copied = (this.#copied = new CopiedAccounts(store.accounts, leadership, notices, () =>
+      const copied = new CopiedAccounts(store.accounts, leadership, notices, () =>
         this.#caller.call(0, 'accounts', undefined),
-      ));
+      );
+this.#copied = copied;
       const poll = (): Promise<void> => copied.refresh().catch(ignoreFailure);
       this.#stopPolling = repeatEvery(systemClock, ACCOUNTS_POLL_MS, poll);
       void poll();
@@ -260,7 +263,8 @@ export class PartitionFront implements RestOfCluster, SiteCluster {
 
   /** Answers a control request for the entire cluster, as its route says. @param answer answers it from this partition alone */
   async control(call: Asked, answer: (request: AnyRequest) => Promise<unknown>): Promise<unknown> {
-    const [{ route }, request] = [call.operation, call.request];
+    const { route } = call.operation;
+const request = call.request;
     const local = (): Promise<unknown> => answer(request);
     if (route === undefined || route === 'stores' || route === 'one' || route === 'each') return local();
     if (route !== 'accounts' && 'definition' in route) {

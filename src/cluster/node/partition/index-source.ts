@@ -92,7 +92,8 @@ async function bestIntactChain(
   damaged: string[],
   chains: (runs: Run[]) => Chain[] = chainsOf,
 ): Promise<Chain | undefined> {
-  const [usable, verified] = [new Set(options.found.runs), new Set<Run>()];
+  const usable = new Set(options.found.runs);
+const verified = new Set<Run>();
   for (;;) {
     const [best] = chains([...usable]).sort((a, b) => rank(logPoint(b.point), logPoint(a.point)));
     const run = best?.runs.find((each) => !verified.has(each));
@@ -163,7 +164,9 @@ async function advanceReplica(
   than: LogPoint,
   log: RolledBackLog | undefined,
 ): Promise<void> {
-  const [{ point }, { found }, rank] = [replica, options, rankingFor(log)];
+  const { point } = replica;
+const { found } = options;
+const rank = rankingFor(log);
   if (point === undefined) return;
   const isFirst = (run: Run): boolean => continuesReplica(run, point, log?.forked === true);
   // A replica with a part of an increment is consistent again only at the end of that one, which may be any that fits.

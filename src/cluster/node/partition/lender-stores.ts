@@ -41,7 +41,8 @@ export class LenderStores implements OtherStores {
 
   async sourceOf(partition: number, location: Location): Promise<BlobSource | undefined> {
     const known = this.#about(partition);
-    const [membership, { keys }] = [await known.membership, known];
+    const membership = await known.membership;
+const { keys } = known;
     if (membership === undefined || location.digests === undefined || isEncrypted(location) !== (keys !== undefined)) return undefined;
     const stores: (string | undefined)[] = [];
     for (const { disk } of location.shards) {
@@ -55,7 +56,8 @@ export class LenderStores implements OtherStores {
 
   read(source: BlobSource, offset: number, out: Uint8Array): Promise<boolean> {
     const { connect = connectWithPoolTimeout, log } = this.options;
-    return (this.#stores ??= new DirectStores({ connect, clock: systemClock, random: systemRandom, log })).read(source, offset, out);
+    this.#stores ??= new DirectStores({ connect, clock: systemClock, random: systemRandom, log });
+return this.#stores.read(source, offset, out);
   }
 
   close(): void {
@@ -64,7 +66,8 @@ export class LenderStores implements OtherStores {
 
   #about(partition: number): Known {
     const { kv, name, masterKey } = this.options;
-    const [last, nowMs] = [this.#known.get(partition), systemClock.monotonicMs()];
+    const last = this.#known.get(partition);
+const nowMs = systemClock.monotonicMs();
     if (last !== undefined && nowMs < last.untilMs) return last;
     const membership = readPartition(kv, name, partition).then((stored) => stored.membership, orElse(last?.membership));
     const known = { untilMs: nowMs + MEMBERS_KEPT_MS, membership, keys: partitionKeys(masterKey && new PoolKeys(masterKey), partition) };

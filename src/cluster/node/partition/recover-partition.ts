@@ -67,7 +67,7 @@ async function seedEtcd({ found, kv, keys, connect }: PartitionRecovery, source:
   await withDirectory(objectOpener(withWitness({ kv, name, partition }, connect, write)), witness.directory, (directory) =>
     createSuperblock(directory, {
       ...must(superblocks[0], 'a store was found'),
-      ...{ diskId: witness.id, diskNumber: witness.number, features, keySlots: keys && newestAuthentic(keys, poolId, lists) },
+      diskId: witness.id, diskNumber: witness.number, features, keySlots: keys && newestAuthentic(keys, poolId, lists),
       membership: { ...before, epoch: epoch + 1, version: before.version + 1, recovering: true },
     }),
   );

@@ -50,7 +50,7 @@ export async function saveReplica(options: PartitionOnNode, signal?: AbortSignal
     let failure = new OperatingError('ENXIO', 'the partition has no store');
     const view = replica.view();
     const written = await writeRun({
-      ...{ membership, connect, signal, poolId: definition.poolId, clock: systemClock, ciphers: ciphersOf(keys) },
+      membership, connect, signal, poolId: definition.poolId, clock: systemClock, ciphers: ciphersOf(keys),
       content: fullContent(view, systemClock),
       name: runName(point.epoch, SERIALS.first + systemRandom.below(SERIALS.count)),
       // Any m of these may be missing now.

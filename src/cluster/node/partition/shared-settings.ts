@@ -56,7 +56,8 @@ async function change<T>(kv: KeyValueStore, name: string, edit: (registry: Regis
 }
 
 function receiverList({ settings }: Registry, keys: PoolKeys | undefined): ReceiverList {
-  const [stored, cipher] = [settings.get(ALERTS), cipherFor(ALERTS, { keys, random: systemRandom })];
+  const stored = settings.get(ALERTS);
+const cipher = cipherFor(ALERTS, { keys, random: systemRandom });
   if (stored === undefined) return noReceivers();
   const value = cipher === undefined ? stored.value : (cipher.unseal(stored.value, Buffer.from(ALERTS)) ?? Buffer.alloc(0));
   return decodeRecord(receiverListSchema, { ...stored, value });

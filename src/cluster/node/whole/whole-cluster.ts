@@ -109,7 +109,7 @@ export class WholeClusterService implements WholeCluster {
       const sum = (field: 'pending' | 'failures' | 'dropped'): number => all.reduce((count, each) => count + each[field], 0);
       const failed = all.find(({ error }) => error !== null);
       return {
-        ...{ pending: sum('pending'), failures: sum('failures'), dropped: sum('dropped') },
+        pending: sum('pending'), failures: sum('failures'), dropped: sum('dropped'),
         error: failed === undefined ? null : `on node "${failed.node}", ${failed.error}`,
         delivered_at: Math.max(0, ...all.map((each) => each.delivered_at ?? 0)) || null,
       };

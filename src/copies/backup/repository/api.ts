@@ -95,7 +95,7 @@ export type Expiring = Pick<Point, 'number'> & Partial<Pick<Point, 'state'>>;
 /** What one check hands to the next. */
 export const findingsSchema = v.object({
   /** The inventory of the packs, their size, and the time of the one that was written last. */
-  ...{ run: count, digest: count, bytes: count, modifiedMs: v.number() },
+  run: count, digest: count, bytes: count, modifiedMs: v.number(),
   /** The last pack that was read back. */
   cursor: text,
   /** The packs with damage that is not repaired, and the points that do not restore completely. */

@@ -80,7 +80,8 @@ export class Check {
   async run(): Promise<Checked> {
     const { objects, log } = this.store;
     const { share, onlyFrom = 0, sources } = this.options;
-    const [before, known] = [objects.traffic.fetchedBytes, this.#known];
+    const before = objects.traffic.fetchedBytes;
+const known = this.#known;
     const state = await log.load();
     const numbers = [...new Set([...expectedPoints(state), ...state.points.keys()])]
       .filter((each) => each >= onlyFrom)
@@ -140,11 +141,15 @@ export class Check {
   async #list(newestRun: number): Promise<boolean> {
     const { objects, packs } = this.store;
     const { share, onlyFrom = 0 } = this.options;
-    const [known, found] = [this.#known, this.#found];
-    const [old, present] = [new Inventory(known.run), new Inventory(newestRun)];
+    const known = this.#known;
+const found = this.#found;
+    const old = new Inventory(known.run);
+const present = new Inventory(newestRun);
     const dueBytes = share === undefined ? 0 : share >= 1 ? Infinity : share * known.bytes;
-    let [isClean, modifiedMs] = [true, 0];
-    [found.bytes, this.#totalBytes] = [0, Math.min(dueBytes, known.bytes)];
+    let isClean = true;
+let modifiedMs = 0;
+    found.bytes = 0;
+this.#totalBytes = Math.min(dueBytes, known.bytes);
     for await (const page of listPacks(objects)) {
       const due = page.filter(({ id, generations }) => {
         const writtenMs = runOf(id) > newestRun ? 0 : Math.max(...generations.map((object) => object.modifiedMs ?? 0));
@@ -188,7 +193,8 @@ export class Check {
     const retainedUntilSeconds = [...points.values()].reduce((latest, point) => Math.max(latest, point.retainedUntilSeconds), 0);
     let mayDelete = roots.length === points.size && damaged.length === 0 && head?.checkpoint === undefined;
     const onFailure = (thrown: unknown): undefined => {
-      [mayDelete, this.#hasGaps] = [false, true];
+      mayDelete = false;
+this.#hasGaps = true;
       this.#note(thrown);
     };
     for await (const marks of Marks.passes(store, roots, { onFailure, afterRun })) {

@@ -26,7 +26,8 @@ export class DamagedPoints {
   /** Returns the range of the file that holds the unreadable bytes of a piece. */
   #gapOf({ offset, bytes, extent }: Piece): { start: number; end: number } | undefined {
     if (extent === undefined || this.#lacking.size >= DAMAGED_PACKS_MAX) return { start: offset, end: offset + bytes };
-    const [lacking, own] = [this.#lacking.get(extent.pack), [extent.offset, extent.offset + bytes]];
+    const lacking = this.#lacking.get(extent.pack);
+const own = [extent.offset, extent.offset + bytes];
     const gaps = lacking === undefined ? [] : subtract(own, subtract(own, lacking)).map((bound) => bound - extent.offset + offset);
     return gaps.length === 0 ? undefined : { start: gaps[0] ?? 0, end: gaps.at(-1) ?? 0 };
   }
@@ -48,12 +49,15 @@ export class DamagedPoints {
 
   /** Walks a point as a restore does. @throws DecodeError if its tree is inconsistent */
   async filesOf(tree: Tree, onNode: () => void): Promise<MissingFiles> {
-    const [walk, damaged] = [new PointWalk(this.store, tree), new IdSet()];
-    let [nodes, id] = [0, 0];
+    const walk = new PointWalk(this.store, tree);
+const damaged = new IdSet();
+    let nodes = 0;
+let id = 0;
     for await (const steps of walk.steps())
       for (const step of steps)
         if (step.kind === 'node') {
-          [nodes, id] = [nodes + 1, step.id];
+          nodes = nodes + 1;
+id = step.id;
           onNode();
         } else if (step.kind === 'link' && damaged.has(step.id)) walk.noteMissing({ start: 0, end: Number.MAX_SAFE_INTEGER });
         else if (step.kind === 'piece') {

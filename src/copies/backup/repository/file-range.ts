@@ -38,7 +38,8 @@ export async function readFileRange(
     const { extent } = rows.slicePiece(piece, start, end);
     if (extent !== undefined) extents.push(extent);
   }
-  const [found, { size, mtime, ctime }] = [await packs.readAll(extents), rows.decodeAttributes(attributes)];
+  const found = await packs.readAll(extents);
+const { size, mtime, ctime } = rows.decodeAttributes(attributes);
   const data = Buffer.concat(extents.flatMap((extent) => found.get(extent) ?? []).map((part) => part.data));
   return data.length === end - start ? { size, mtime, ctime, data } : undefined;
 }

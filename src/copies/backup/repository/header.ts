@@ -46,7 +46,8 @@ function copyOf(object: StoredObject, content: Buffer | undefined): Copy {
   const [line = '', digest] = content?.toString().split('\n') ?? [];
   const parsed = v.safeParse(v.pipe(text, v.parseJson(), v.looseObject({ version: integer(1) })), line);
   if (digest !== digestOf(line) || !parsed.success) return { object, damaged: content };
-  const [header, { version }] = [v.safeParse(repositoryHeaderSchema, parsed.output), parsed.output];
+  const header = v.safeParse(repositoryHeaderSchema, parsed.output);
+const { version } = parsed.output;
   return { object, version, header: header.success && version <= FORMAT_VERSION ? header.output : undefined };
 }
 
@@ -66,7 +67,8 @@ function joined({ object, damaged: a }: Copy, b: Buffer | undefined): Repository
 async function readCopies(objects: Objects): Promise<Copy[]> {
   const listed = (await objects.list(PREFIX)).filter((object) => placeOf(object) > 0);
   listed.sort((a, b) => (a.modifiedMs ?? 0) - (b.modifiedMs ?? 0) || placeOf(a) - placeOf(b));
-  const [copies, failures] = [[] as Copy[], [] as unknown[]];
+  const copies: Copy[] = [];
+const failures: unknown[] = [];
   for (const object of listed.slice(0, COPIES_MAX))
     try {
       copies.push(copyOf(object, await objects.read(object, 0, Math.min(object.bytes, HEADER_BYTES_MAX))));

@@ -83,7 +83,8 @@ export async function beginIncoming(store: RepositoryParts, transfer: Transfer, 
   // A sweep that has missed this record may have freed the base.
   if (number !== undefined && !present.has(number)) throw stale;
   const foundBytes = await bytesUnder(store.objects, runPrefix(checkpoint.run));
-  const [firstRun, retainedUntilSeconds] = [resumed ? (number ?? 0) : checkpoint.run, base?.retainedUntilSeconds ?? 0];
+  const firstRun = resumed ? (number ?? 0) : checkpoint.run;
+const retainedUntilSeconds = base?.retainedUntilSeconds ?? 0;
   return new StoreIncoming(store, { record, checkpoint, firstRun, retainedUntilSeconds, foundBytes }, options);
 }
 
@@ -123,7 +124,11 @@ class StoreIncoming implements Incoming<Point> {
     this.#treePacks = new PackWriter(store, run, limits.TREE_FRAME_BYTES, limits.METADATA_COPIES);
     this.#shared = new SharedPieces(store.trees, begun.checkpoint.baseRoot, () => this.#merging.below(1).then(() => this.#tree.root));
     this.position = this.#reached = position;
-    [this.#tree, this.#last, this.#top, this.#node, this.#base] = [tree, run, tree.top, node, base];
+    this.#tree = tree;
+this.#last = run;
+this.#top = tree.top;
+this.#node = node;
+this.#base = base;
     this.#saved = { atMs: store.clock.monotonicMs(), position, packs: 0 };
   }
 
@@ -201,7 +206,8 @@ class StoreIncoming implements Incoming<Point> {
         return this.#edits.set(rows.linkKey(change), undefined);
       case 'node':
         this.#clear(change.id, ROW.name);
-        [this.#node, this.#base] = [change.id, change.base];
+        this.#node = change.id;
+this.#base = change.base;
         if (change.hasLinks) this.#edits.set(rowKey(change.id, ROW.linked), '');
         if (change.place.kind === 'top') this.#top = change.id;
         else this.#link({ id: change.id, place: change.place });
@@ -237,7 +243,8 @@ class StoreIncoming implements Incoming<Point> {
     if (change.kind !== 'keep')
       return this.#addPiece({ offset, bytes, extent: change.kind === 'data' ? this.#data.append(change.data) : undefined });
     if (this.#base === 0) this.#refuse('a file keeps content, but has no base');
-    const [from, to] = [rows.pieceKey(this.#base, offset + 1), rowKey(this.#base, ROW.content + 1)];
+    const from = rows.pieceKey(this.#base, offset + 1);
+const to = rowKey(this.#base, ROW.content + 1);
     for await (const [key, value] of this.store.trees.rows(this.begun.checkpoint.baseRoot, from, to)) {
       const piece = rows.decodePiece(key, value);
       if (piece.offset < offset + bytes) this.#addPiece(rows.slicePiece(piece, offset, offset + bytes));
@@ -257,7 +264,8 @@ class StoreIncoming implements Incoming<Point> {
   }
 
   #addPiece(piece: Piece): void {
-    const [last, next] = [this.#piece, piece.extent];
+    const last = this.#piece;
+const next = piece.extent;
     if (last?.extent !== undefined && last.extent.pack === next?.pack) {
       const bytes = last.bytes + piece.bytes;
       if (last.offset + last.bytes === piece.offset && last.extent.offset + last.bytes === next.offset)
@@ -278,7 +286,9 @@ class StoreIncoming implements Incoming<Point> {
   async #save(isCheckpoint: boolean): Promise<void> {
     await this.#merging.below(1);
     this.#endPiece();
-    const [edits, top, progress] = [this.#edits, this.#top, { position: this.#reached, node: this.#node, base: this.#base }];
+    const edits = this.#edits;
+const top = this.#top;
+const progress = { position: this.#reached, node: this.#node, base: this.#base };
     this.#edits = new Edits();
     this.#shared.clear();
     if (!isCheckpoint) return this.#merging.add(this.#merge(edits, top));
@@ -295,7 +305,10 @@ class StoreIncoming implements Incoming<Point> {
     let { nodes, bytes } = this.#tree;
     this.#merges++;
     const merge = new TreeMerge(this.store, this.#treePacks, edits, (key, value, sign) => {
-      if (rows.kindOf(key) === ROW.attributes) [nodes, bytes] = [nodes + sign, bytes + sign * rows.sizeOf(value)];
+      if (rows.kindOf(key) === ROW.attributes) {
+nodes = nodes + sign;
+bytes = bytes + sign * rows.sizeOf(value);
+}
     });
     const root = await merge.into(this.#tree.root).catch(this.store.rethrow);
     await this.#treePacks.flush();
@@ -310,7 +323,10 @@ class StoreIncoming implements Incoming<Point> {
     await this.store.log.append(this.#last, { ...this.begun.record, ...changed });
     this.#last++;
     if (this.#fullPacks >= (this.#laterRuns.length + 1) * (this.options.prefixPacks ?? limits.PREFIX_PACKS))
-      this.#laterRuns.push((this.#data.run = this.#last));
+      {
+this.#data.run = this.#last;
+this.#laterRuns.push(this.#data.run);
+}
   }
 
   async finish(onProgress?: (fraction: number) => void): Promise<Point> {

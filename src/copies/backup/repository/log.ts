@@ -190,7 +190,8 @@ export class Log {
    * @throws OperatingError EBUSY if `last` is no longer the last
    */
   async append(last: number, record: LogRecord): Promise<Listing> {
-    const [number, key] = [last + 1, recordKey(last + 1)];
+    const number = last + 1;
+const key = recordKey(last + 1);
     // Some stores ignore the condition of a write.
     await this.assertLast(last);
     const block = await this.sealer.sealBlock(key, Buffer.from(JSON.stringify(record)));

@@ -84,7 +84,8 @@ export class Marks {
     if (isMetadata) this.#withMetadata.add(extent.pack);
     let ranges = this.#packs.get(extent.pack);
     if (ranges === undefined) {
-      this.#packs.set(extent.pack, (ranges = []));
+      ranges = [];
+this.#packs.set(extent.pack, ranges);
       this.#count += PACK_MARKS;
     }
     this.#count -= ranges.length / 2;

@@ -101,7 +101,8 @@ class StoreOutgoing implements Outgoing {
   ): AsyncGenerator<readonly Step[], void, undefined> {
     const resumption = new Resumption(from);
     const shared = sharingSteps();
-    let [window, bytes] = [[] as Step[], 0];
+    let window: Step[] = [];
+let bytes = 0;
     for await (const steps of walk.steps())
       for (const step of mayShare ? steps.flatMap(shared) : steps)
         for (const part of 'offset' in step ? divide(step, resumption.contentOffset) : resumption.needs(step) ? [step] : []) {
@@ -109,7 +110,8 @@ class StoreOutgoing implements Outgoing {
           bytes += bytesOf(part);
           if (bytes < READ_BYTES && window.length < WINDOW_CHANGES) continue;
           yield window;
-          [window, bytes] = [[], 0];
+          window = [];
+bytes = 0;
         }
     resumption.end();
     if (window.length > 0) yield window;
@@ -162,7 +164,8 @@ function contentOf({ offset, bytes, extent }: Piece, found: readonly Found[] = [
 
 function divide(piece: Extract<Step, { offset: number }>, from: number): Step[] {
   if (piece.kind === 'share') return shareFrom(piece, from);
-  const [parts, end] = [[] as Step[], piece.offset + piece.bytes];
+  const parts: Step[] = [];
+const end = piece.offset + piece.bytes;
   const bytes = piece.extent === undefined ? piece.bytes : CHANGE_DATA_BYTES_MAX;
   for (let at = Math.max(from, piece.offset); at < end; at += bytes) parts.push({ kind: 'piece', ...slicePiece(piece, at, at + bytes) });
   return parts;

@@ -48,11 +48,12 @@ export async function select(store: RepositoryParts, { root, top }: Tree, path: 
   return selection;
 }
 
-const [NEVER, NOTHING] = [{ seconds: 0, nanoseconds: 0 }, Buffer.alloc(0)];
+const NEVER = { seconds: 0, nanoseconds: 0 };
+const NOTHING = Buffer.alloc(0);
 /** Stands in for a directory whose attributes cannot be read. Only root may enter it. */
 const CLOSED_DIRECTORY: NodeAttributes = {
-  ...{ mode: S_IFDIR | 0o700, uid: 0, gid: 0, rdev: 0, size: 0, flags: 0, lockedUntilMs: 0, version: 0, etag: '', storageClass: '' },
-  ...{ atime: NEVER, mtime: NEVER, ctime: NEVER, btime: undefined, target: NOTHING, object: NOTHING, parts: NOTHING },
+  mode: S_IFDIR | 0o700, uid: 0, gid: 0, rdev: 0, size: 0, flags: 0, lockedUntilMs: 0, version: 0, etag: '', storageClass: '',
+  atime: NEVER, mtime: NEVER, ctime: NEVER, btime: undefined, target: NOTHING, object: NOTHING, parts: NOTHING,
 };
 /** The directory of the files whose names cannot be read. No inode has this number. */
 const NAMELESS: NodeId = 2 ** 40;
@@ -111,7 +112,8 @@ export class PointWalk {
       await store.pause();
       const links: Link[] = [];
       let from: string | undefined = directory.from ?? rowKey(directory.id, ROW.name);
-      [this.#above, this.#place] = [directory.path, { kind: 'top' }];
+      this.#above = directory.path;
+this.#place = { kind: 'top' };
       while (from !== undefined && links.length < ENTRIES_AT_ONCE) {
         const page: Page = await store.trees.page(root, from, rowKey(directory.id, ROW.end), true);
         if (page.isDamaged) this.#noteDamage(directory.id);
@@ -141,7 +143,9 @@ export class PointWalk {
   async *#nameless(): Steps {
     const { store } = this;
     const { root, top } = this.selection;
-    const [all, named, name] = [new IdSet(), new IdSet(), `lost+found-${extentOf(root).pack.slice(-8)}`];
+    const all = new IdSet();
+const named = new IdSet();
+const name = `lost+found-${extentOf(root).pack.slice(-8)}`;
     for await (const { keys, values } of store.trees.readablePages(root, rowKey(rows.ACCOUNTS + 1, 0))) {
       await store.pause();
       for (const [at, key] of keys.entries()) {
@@ -151,7 +155,8 @@ export class PointWalk {
     }
     for (const id of all) {
       if (id === top || named.has(id)) continue;
-      const [place, stack] = [{ kind: 'name', parent: top, name } as const, [] as Directory[]];
+      const place = { kind: 'name', parent: top, name } as const;
+const stack: Directory[] = [];
       if (!this.#seen.has(NAMELESS)) yield [{ kind: 'node', id: NAMELESS, place, attributes: CLOSED_DIRECTORY, base: 0, hasLinks: false }];
       this.#seen.add(NAMELESS);
       this.#above = [name];
@@ -211,7 +216,9 @@ export class PointWalk {
     }
     if (isFolder || hasLinks) this.#seen.add(id);
     if (isFolder) directories.push({ id, path: this.#path });
-    let [page, end, hasGap] = [first, 0, false];
+    let page = first;
+let end = 0;
+let hasGap = false;
     for (let steps: Step[] = [{ kind: 'node', id, place, attributes, base: 0, hasLinks }]; ; steps = []) {
       // What a damaged page may have held must not read as a hole.
       const endGap = (offset: number): void => {
@@ -219,7 +226,8 @@ export class PointWalk {
           steps.push({ kind: 'piece', offset: end, bytes: offset - end, extent: undefined });
         hasGap = false;
       };
-      if ((hasGap ||= page.isDamaged === true)) this.#noteDamage(id);
+      hasGap ||= page.isDamaged === true;
+if (hasGap) this.#noteDamage(id);
       for (const [at, key] of page.keys.entries()) {
         const [kind, value = ''] = [rows.kindOf(key), page.values[at]];
         if (kind === ROW.xattr) steps.push({ kind: 'xattr', name: rows.xattrName(key), value: Buffer.from(value, 'latin1') });

@@ -86,7 +86,8 @@ export class Repair {
     const readable: number[] = [];
     for (const each of generations) for (const [start, end] of eachRange(each.readable)) addRange(readable, start, end);
     const lacking = subtract(needed, readable);
-    const [builder, ranges] = [new PackBuilder(sealer, generations.find(({ pack }) => pack)?.pack?.frameBytes), [] as number[]];
+    const builder = new PackBuilder(sealer, generations.find(({ pack }) => pack)?.pack?.frameBytes);
+const ranges: number[] = [];
     const append = (offset: number, data: Buffer): Promise<void> => {
       builder.append(data);
       addRange(ranges, offset, offset + data.length);

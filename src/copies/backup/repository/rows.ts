@@ -33,7 +33,8 @@ const readerOf = (value: string): ByteReader => new ByteReader(Buffer.from(value
 
 /** Returns a number up to 2^53, highest byte first. */
 function numberText(value: number): string {
-  const [high, low] = [Math.floor(value / 2 ** 32), value >>> 0];
+  const high = Math.floor(value / 2 ** 32);
+const low = value >>> 0;
   return String.fromCharCode(
     high >>> 16,
     (high >>> 8) & 0xff,
@@ -96,7 +97,8 @@ export function decodePiece(key: string, value: string): Piece {
 
 /** Returns the part of a piece between two offsets of the file. They must overlap it. */
 export function slicePiece({ offset, bytes, extent }: Piece, from: number, to: number): Piece {
-  const [start, end] = [Math.max(offset, from), Math.min(offset + bytes, to)];
+  const start = Math.max(offset, from);
+const end = Math.min(offset + bytes, to);
   return {
     offset: start,
     bytes: end - start,
@@ -120,7 +122,9 @@ export function encodeLink({ id, place, deleted }: Link): string {
 }
 
 export function decodeLink(key: string, value: string): Link {
-  const [directory, rest, reader] = [numberAt(key, 0), key.slice(KEY_HEAD_BYTES), readerOf(value)];
+  const directory = numberAt(key, 0);
+const rest = key.slice(KEY_HEAD_BYTES);
+const reader = readerOf(value);
   const id = reader.varint();
   if (kindOf(key) === ROW.name) return { id, place: { kind: 'name', parent: directory, name: rest } };
   const order = numberAt(key, key.length - NUMBER_BYTES);

@@ -55,7 +55,8 @@ const isSame = (a: readonly string[], b: readonly string[]): boolean => a.length
 
 /** @throws DecodeError */
 function decodeNode(content: Buffer): TreeNode {
-  const [reader, text] = [new ByteReader(content), content.toString('latin1')];
+  const reader = new ByteReader(content);
+const text = content.toString('latin1');
   const node: TreeNode = { height: reader.u8(), keys: [], values: [] };
   for (let at = 1; at < content.length;) {
     const start = at + ITEM_HEAD_BYTES;
@@ -64,7 +65,8 @@ function decodeNode(content: Buffer): TreeNode {
     const key = text.slice(start, middle);
     if (end > content.length || key <= (node.keys.at(-1) ?? '')) throw new DecodeError('invalid node of a tree');
     node.keys.push(key);
-    node.values.push(text.slice(middle, (at = end)));
+    at = end;
+node.values.push(text.slice(middle, at));
   }
   return node;
 }
@@ -96,17 +98,19 @@ export class Trees {
    */
   async page(root: NodeRef, from: string, to: string, skipsDamage = false): Promise<Page> {
     let next: string | undefined;
-    for (let [ref, height] = [root, -1]; ;) {
+    for (let ref = root, height = -1; ;) {
       const node = this.#nodes.get(ref) ?? (await (skipsDamage ? this.readableNode(ref) : this.node(ref)));
       if (node === undefined) return { keys: [], values: [], next, isDamaged: true };
       if (height >= 0 && node.height !== height) throw new DecodeError('invalid height in a tree');
       if (node.height === 0) {
-        const [start, end] = [countBelow(node.keys, from), countBelow(node.keys, to)];
+        const start = countBelow(node.keys, from);
+const end = countBelow(node.keys, to);
         return { keys: node.keys.slice(start, end), values: node.values.slice(start, end), next };
       }
       const at = Math.max(1, rank(node.keys, from));
       if ((node.keys[at] ?? to) < to) next = node.keys[at];
-      [ref, height] = [node.values[at - 1] ?? '', node.height - 1];
+      ref = node.values[at - 1] ?? '';
+height = node.height - 1;
     }
   }
 
@@ -177,8 +181,9 @@ export class TreeMerge {
   #mergeLeaf({ keys, values }: TreeNode, from: string, to: string | undefined): Items {
     const items: Items = { keys: [], values: [] };
     const end = countBelow(this.#keys, to);
-    for (let [old, edit] = [0, countBelow(this.#keys, from)]; old < keys.length || edit < end;) {
-      const [oldKey, editKey] = [keys[old], edit < end ? this.#keys[edit] : undefined];
+    for (let old = 0, edit = countBelow(this.#keys, from); old < keys.length || edit < end;) {
+      const oldKey = keys[old];
+const editKey = edit < end ? this.#keys[edit] : undefined;
       const key = oldKey === undefined || (editKey !== undefined && editKey < oldKey) ? (editKey ?? '') : oldKey;
       const before = key === oldKey ? values[old++] : undefined;
       if (key === editKey) edit++;
@@ -225,11 +230,13 @@ export class TreeMerge {
     const total = keys.reduce((sum, _, at) => sum + bytesOf(at), 0);
     const aim = total / Math.ceil(total / TREE_NODE_BYTES);
     for (let at = 0; at < keys.length;) {
-      const [first, parts] = [at, [String.fromCharCode(height)]];
+      const first = at;
+const parts = [String.fromCharCode(height)];
       for (let bytes = 0; at < keys.length; bytes += bytesOf(at++)) {
         if (at - first >= (height === 0 ? 1 : BRANCH_ITEMS_MIN) && (bytes >= aim || bytesOf(at) > TREE_NODE_BYTES)) break;
         const [key = '', value = ''] = [keys[at], values[at]];
-        const [keyBytes, valueBytes] = [key.length, value.length];
+        const keyBytes = key.length;
+const valueBytes = value.length;
         parts.push(
           String.fromCharCode(keyBytes & 0xff, keyBytes >> 8, valueBytes & 0xff, (valueBytes >> 8) & 0xff, valueBytes >> 16),
           key,

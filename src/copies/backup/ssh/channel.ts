@@ -9,7 +9,8 @@ import { MiB } from '../../../base/limits.js';
 import type { BytePipe } from '../transfer/byte-pipe.js';
 
 /** No text begins with these bytes, so the greeting of a login script is recognised. */
-const [MESSAGE, DATA] = [0xf8, 0xf9];
+const MESSAGE = 0xf8;
+const DATA = 0xf9;
 const PREFIX_BYTES = 5;
 /** This has room for the states of a pool with the most snapshots. */
 const MESSAGE_BYTES_MAX = 8 * MiB;
@@ -39,7 +40,8 @@ export class Channel<In extends object, Out extends object> {
   ) {}
 
   #frame(kind: number, pieces: readonly Buffer[]): Buffer[] {
-    const [prefix, bytes] = [Buffer.alloc(PREFIX_BYTES, kind), lengthOf(pieces)];
+    const prefix = Buffer.alloc(PREFIX_BYTES, kind);
+const bytes = lengthOf(pieces);
     prefix.writeUInt32LE(bytes, 1);
     this.sentBytes += PREFIX_BYTES + bytes;
     return [prefix, ...pieces];

@@ -63,7 +63,8 @@ function lowerPriority(pid: number | undefined): void {
 export function startSsh(address: SshAddress, clock: Clock, signal: AbortSignal): Connection {
   signal.throwIfAborted();
   const env = Object.fromEntries(Object.entries(process.env).filter(([name]) => INHERITED.includes(name)));
-  const [input, output] = [new BytePipe(), new BytePipe()];
+  const input = new BytePipe();
+const output = new BytePipe();
   let child;
   try {
     // `spawn` blocks until its program is loaded, so it must not search a PATH that may lead into the pool. Ctrl-C must reach only this process.
@@ -84,7 +85,8 @@ export function startSsh(address: SshAddress, clock: Clock, signal: AbortSignal)
     child.kill('SIGKILL');
   };
   signal.addEventListener('abort', abort);
-  let [errors, hasAnswered] = ['', false];
+  let errors = '';
+let hasAnswered = false;
   input.watch(() => (hasAnswered ||= input.bytes > 0));
   // Node makes no streams if it has run out of descriptors.
   const filled = child.pid === undefined ? undefined : input.fill(child.stdout);

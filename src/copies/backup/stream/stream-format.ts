@@ -15,7 +15,8 @@ import type { Change } from '../../../engine/namespace/api/tree-changes.js';
 
 const MAGIC = Buffer.from('OSTRAKA STREAM\n');
 /** A stream has the second version only if it may hold `share` records, so that a reader of the first refuses no other. */
-const [PLAIN_VERSION, SHARING_VERSION] = [1, 2];
+const PLAIN_VERSION = 1;
+const SHARING_VERSION = 2;
 /** The number of a kind is its place in this list. */
 const FRAME_KINDS = ['header', 'changes', 'accounts', 'end'] as const;
 type FrameKind = (typeof FRAME_KINDS)[number];
@@ -42,13 +43,17 @@ export class StreamWriter {
 
   changes(changes: readonly Change[]): Buffer[] {
     const pieces: Buffer[] = [];
-    let [records, data, dataBytes] = [new ByteWriter(4 * KiB), [] as Buffer[], 0];
+    let records = new ByteWriter(4 * KiB);
+let data: Buffer[] = [];
+let dataBytes = 0;
     for (const [at, change] of changes.entries()) {
       putChange(records, change);
       if (change.kind === 'data') [data[data.length], dataBytes] = [change.data, dataBytes + change.bytes];
       if (records.length < RECORDS_BYTES && dataBytes < DATA_BYTES && at < changes.length - 1) continue;
       pieces.push(...this.#frame('changes', records.view(), data.length === 1 ? data[0] : Buffer.concat(data)));
-      [records, data, dataBytes] = [new ByteWriter(4 * KiB), [], 0];
+      records = new ByteWriter(4 * KiB);
+data = [];
+dataBytes = 0;
     }
     return pieces;
   }
@@ -124,7 +129,8 @@ export class StreamReader {
   }
 
   #decode({ records, data }: Frame): Change[] {
-    const [reader, content] = [new ByteReader(records), new ByteReader(data)];
+    const reader = new ByteReader(records);
+const content = new ByteReader(data);
     const changes: Change[] = [];
     try {
       while (reader.remaining > 0) {
@@ -144,13 +150,16 @@ export class StreamReader {
   async #frame(): Promise<Frame> {
     const start = this.#offset;
     const prefix = await this.#take(PREFIX_BYTES);
-    const [kind, number] = [FRAME_KINDS[prefix.readUInt8(0)], prefix.readBigUInt64LE(1)];
-    const [recordsBytes, dataBytes] = [prefix.readUInt32LE(9), prefix.readUInt32LE(13)];
+    const kind = FRAME_KINDS[prefix.readUInt8(0)];
+const number = prefix.readBigUInt64LE(1);
+    const recordsBytes = prefix.readUInt32LE(9);
+const dataBytes = prefix.readUInt32LE(13);
     if (kind === undefined || Math.max(recordsBytes, dataBytes) > SECTION_BYTES_MAX)
       throw this.#altered(`no frame begins at byte ${start}`);
     if (number !== BigInt(this.#number))
       throw this.#altered(`frame ${number} stands in the place of frame ${this.#number}, at byte ${start}`);
-    const [records, data] = [await this.#take(recordsBytes), await this.#take(dataBytes)];
+    const records = await this.#take(recordsBytes);
+const data = await this.#take(dataBytes);
     this.#digest = checksum(this.#digest, prefix, records, data);
     if (!this.#digest.equals(await this.#take(CHECKSUM_BYTES)))
       throw this.#altered(`the checksum of frame ${number}, at byte ${start}, does not match`);
@@ -184,7 +193,8 @@ export class StreamReader {
       this.#unread = this.#unread.subarray(piece.length);
       this.#offset += piece.length;
       if (piece.length === bytes) return piece;
-      at += piece.copy((whole ??= Buffer.allocUnsafe(bytes)), at);
+      whole ??= Buffer.allocUnsafe(bytes);
+at += piece.copy(whole, at);
     }
     return whole ?? Buffer.alloc(0);
   }

@@ -24,7 +24,8 @@ const BATCH_CHANGES = 25;
 /** A report has room for this many notes. */
 const NOTES_MAX = 50;
 /** A fingerprint begins with a digest of the sending pool's id, and ends with one of the account. Both are in base64. */
-const [SOURCE_CHARACTERS, ACCOUNT_CHARACTERS] = [8, 12];
+const SOURCE_CHARACTERS = 8;
+const ACCOUNT_CHARACTERS = 12;
 
 const name = v.pipe(v.string(), v.regex(/^[\w+=,.@-]{1,64}$/));
 const list = <Item extends v.GenericSchema>(item: Item, most: number): v.GenericSchema<unknown, v.InferOutput<Item>[]> =>
@@ -211,7 +212,8 @@ class Plan {
         .filter((key) => keys.get(key.name)?.secret === key.secret && keys.get(key.name)?.user === key.user)
         .map((key) => key.user),
     );
-    const [present, sent] = [byName(this.present.user), byName(this.sent.user)];
+    const present = byName(this.present.user);
+const sent = byName(this.sent.user);
     const wanted = this.sent.user.flatMap((user) => {
       const found = present.get(user.name);
       // Two people can have the same name and the same policies. Only a common key shows that they are one.
@@ -315,7 +317,8 @@ export async function importAccounts(receiver: AccountReceiver, source: Uuid, by
  */
 export async function ownUsers(receiver: AccountReceiver, source: Uuid, bytes: Buffer | undefined): Promise<string[]> {
   const { accounts } = receiver;
-  const [known, prefix] = [new Set(await readFingerprints(receiver)), digest(source, SOURCE_CHARACTERS)];
+  const known = new Set(await readFingerprints(receiver));
+const prefix = digest(source, SOURCE_CHARACTERS);
   const common = (bytes === undefined ? [] : parse(bytes).key).filter(
     ({ name: id, secret, user }) => accounts.accessKey(id)?.secret === secret && accounts.accessKey(id)?.user === user,
   );

@@ -67,13 +67,19 @@ export class BytePipe {
 
   /** @param failure the reader gets it after the bytes that are left */
   end(failure?: OperatingError): void {
-    if (!this.#hasEnded) [this.#hasEnded, this.#failure] = [true, failure];
+    if (!this.#hasEnded) {
+this.#hasEnded = true;
+this.#failure = failure;
+}
     this.#changed();
   }
 
   /** Drops what is left. */
   fail(failure: OperatingError): void {
-    [this.#pieces, this.#bytes, this.#hasEnded, this.#failure] = [[], 0, true, this.#failure ?? failure];
+    this.#pieces = [];
+this.#bytes = 0;
+this.#hasEnded = true;
+this.#failure = this.#failure ?? failure;
     this.#changed();
   }
 

@@ -34,7 +34,8 @@ export interface Watch {
 }
 
 function amountOf(changes: readonly Change[]): Amount {
-  let [count, bytes] = [0, 0];
+  let count = 0;
+let bytes = 0;
   for (const change of changes)
     if (!isContent(change)) count++;
     else if (change.kind === 'data') bytes += change.bytes;

@@ -23,6 +23,7 @@ export class Retries {
     const { clock, signal, onRetry } = this.options;
     if (clock.monotonicMs() - (this.#sinceMs ??= clock.monotonicMs()) >= OUTAGE_MS_MAX) throw error;
     onRetry?.(error);
-    await pause(clock, backoffMs(OUTAGE_BACKOFF, ++this.#failures), OUTAGE_BACKOFF.firstMs, signal);
+    this.#failures++;
+await pause(clock, backoffMs(OUTAGE_BACKOFF, this.#failures), OUTAGE_BACKOFF.firstMs, signal);
   }
 }

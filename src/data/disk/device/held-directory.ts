@@ -62,7 +62,8 @@ export class HeldDirectory {
   call<T>(action: string, path: string, start: (io: NativeIo, disk: DiskHandle) => Promise<T | Status>): Promise<T> {
     return this.#calls.run(async () => {
       this.#throwIfEnded();
-      if (++this.#running === 1) this.#watch();
+      this.#running++;
+if (this.#running === 1) this.#watch();
       const result = await start(nativeIo(), this.#disk);
       this.#running--;
       this.#watch();

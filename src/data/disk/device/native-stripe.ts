@@ -199,7 +199,8 @@ export class NativeStripeIo implements StripeIo {
     checkCode(k, m);
     const packed = pack(records, true);
     if (packed.records.length === 0 && digests === undefined) return packed.failures;
-    const token = ++lastToken;
+    lastToken++;
+const token = lastToken;
     const seeds = packSeeds(digests?.seeds);
     const storing = this.#io.store(k, m, shardBytes, packed.table, packed.prefixes, data, token, streamed, seeds);
     const ended = watch?.({
@@ -235,7 +236,8 @@ export class NativeStripeIo implements StripeIo {
     const { k, m, shardBytes } = geometry;
     checkCode(k, m);
     const packed = pack(records, false);
-    const token = ++lastToken;
+    lastToken++;
+const token = lastToken;
     const fetching = this.#io.fetch(k, m, shardBytes, packed.table, packed.prefixes, offset, out, token, direct);
     const ended = hedging?.(() => {
       this.#io.hurry(token);

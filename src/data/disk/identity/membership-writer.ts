@@ -99,7 +99,8 @@ export class MembershipWriter {
   #stamp(membership: Membership): Membership {
     const { lastNumber, members } = membership;
     // A disk number is never reused, even after its disk has left.
-    return { ...membership, version: ++this.#version, lastNumber: Math.max(lastNumber, ...members.map(({ number }) => number)) };
+    this.#version++;
+return { ...membership, version: this.#version, lastNumber: Math.max(lastNumber, ...members.map(({ number }) => number)) };
   }
 
   /**

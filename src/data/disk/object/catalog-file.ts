@@ -50,7 +50,8 @@ export class CatalogFile extends ObjectFile {
     this.checkWritable();
     await this.#exclusively(async () => {
       if (this.#draft !== undefined && this.#draft.offset + this.#draft.bytes !== offset) await this.#finishDraft();
-      const draft = (this.#draft ??= { offset, run: newUuid(this.#random), storedBytes: 0, pieces: [], bytes: 0 });
+      this.#draft ??= { offset, run: newUuid(this.#random), storedBytes: 0, pieces: [], bytes: 0 };
+const draft = this.#draft;
       this.#changed = true;
       for (const buffer of buffers)
         for (let at = 0; at < buffer.length;) {

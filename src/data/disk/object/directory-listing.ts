@@ -81,7 +81,8 @@ export class DirectoryListing {
   }
 
   async #page({ prefix, delimited = false, after = '', token = after, limit = PAGE_OBJECTS }: ListOptions): Promise<ListedPage> {
-    const [objects, prefixes] = [[] as ListedObject[], [] as string[]];
+    const objects: ListedObject[] = [];
+const prefixes: string[] = [];
     for await (const found of this.#walk(...split(prefix), token, delimited)) {
       if (found.key.endsWith('/')) prefixes.push(found.key);
       else objects.push(found);

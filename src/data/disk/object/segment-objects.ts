@@ -155,7 +155,8 @@ export class SegmentObjects {
 
   resume({ bytes, listedAt }: ListedUsage): void {
     const { clock } = this.#store;
-    [this.#usedBytes, this.#listedAt] = [bytes, listedAt];
+    this.#usedBytes = bytes;
+this.#listedAt = listedAt;
     this.#countedMs = clock.monotonicMs() - 1000 * Math.abs(clock.now().seconds - listedAt);
   }
 

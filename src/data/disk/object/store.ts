@@ -66,7 +66,8 @@ export class Store {
 
   /** Counts a write that another node makes. Its failure is not held against the store. */
   async countWrite(bytes: number, written: Promise<unknown>): Promise<void> {
-    const [{ write }, startedMs] = [this.traffic, this.clock.monotonicMs()];
+    const { write } = this.traffic;
+const startedMs = this.clock.monotonicMs();
     await written;
     write.operations++;
     write.bytes += bytes;

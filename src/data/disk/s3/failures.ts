@@ -52,7 +52,9 @@ export function storeFailure(thrown: unknown, disk: string): OperatingError {
   const error = (thrown ?? {}) as SdkError;
   const text = (value: unknown): string =>
     typeof value === 'string' ? value.split('\n', 1).join('').slice(0, MESSAGE_CHARACTERS_MAX) : '';
-  const [name, code, message] = [text(error.name), text(error.code), text(error.message)];
+  const name = text(error.name);
+const code = text(error.code);
+const message = text(error.message);
   const status = error.$metadata?.httpStatusCode;
   if (status !== undefined) return refusal(status, name, message, disk);
   if (code === 'EMFILE' || code === 'ENFILE') return new StoreError(code, 'too many files are open to connect to the store', { disk });

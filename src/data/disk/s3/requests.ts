@@ -148,7 +148,9 @@ export class Requests {
     if (signal?.aborted === true) return Promise.resolve({ error: cancelled() });
     return new Promise((resolve) => {
       const controller = new AbortController();
-      const [startMs, bytes, tickMs] = [clock.monotonicMs(), uploadBytes + downloadBytes, this.#timeoutMs / limits.CHECKS_PER_TIMEOUT];
+      const startMs = clock.monotonicMs();
+const bytes = uploadBytes + downloadBytes;
+const tickMs = this.#timeoutMs / limits.CHECKS_PER_TIMEOUT;
       const end = (outcome: Outcome<T>): void => {
         if (!this.#running.delete(running)) return;
         bytesInFlight -= bytes;
@@ -215,7 +217,8 @@ export class Requests {
   /** Ends all calls if the store shows no sign of life for the rest of SILENT_TIMEOUTS. */
   async #askForLife(): Promise<void> {
     const { clock, ping } = this.#options;
-    const [controller, startMs] = [new AbortController(), clock.monotonicMs()];
+    const controller = new AbortController();
+const startMs = clock.monotonicMs();
     const { signal } = controller;
     this.#isPinging = true;
     const cancel = limitWait(clock, (limits.SILENT_TIMEOUTS - 1) * this.#timeoutMs, () => controller.abort());
@@ -234,7 +237,8 @@ export class Requests {
   }
 
   #succeeded(startMs: number, bytes: number): void {
-    const nowMs = (this.#aliveMs = this.#options.clock.monotonicMs());
+    const nowMs = this.#options.clock.monotonicMs();
+this.#aliveMs = nowMs;
     if (bytes < limits.CONTINUE_BYTES_MIN) this.#latencyMs = Math.max(nowMs - startMs, limits.LATENCY_DECAY * this.#latencyMs);
     for (const { quiet } of this.#running) if (quiet.sinceMs < startMs) quiet.overtakenBytes = (quiet.overtakenBytes ?? 0) + bytes;
   }

@@ -68,7 +68,8 @@ export class DirectStores {
         random: this.options.random,
         mayCompress: undefined,
       });
-      const encoded = await encoder.encode(blob, content, profile, (work ??= pool.take()), secret?.salt);
+      work ??= pool.take();
+const encoded = await encoder.encode(blob, content, profile, work, secret?.salt);
       ({ data } = encoded);
       return encoded.fields;
     };
@@ -87,7 +88,8 @@ export class DirectStores {
     try {
       if (location.codec === 0) return await this.#fetch(source, offset, out);
       const layout = new Layout(location);
-      const [first, end] = [Math.floor(offset / layout.chunkBytes), Math.ceil((offset + out.length) / layout.chunkBytes)];
+      const first = Math.floor(offset / layout.chunkBytes);
+const end = Math.ceil((offset + out.length) / layout.chunkBytes);
       const bytes = layout.offsetOf(end) - layout.offsetOf(first);
       return await this.#buffers.with(bytes, async (buffer) => {
         const stored = buffer.subarray(0, bytes);
@@ -150,7 +152,8 @@ export class DirectStores {
 
   /** Leaves the blob to the owner if a store is much slower than the others, because only the owner can choose another. */
   #watch(places: BlobPlaces): StoreWatch {
-    let [ticks, othersTicks] = [0, 0];
+    let ticks = 0;
+let othersTicks = 0;
     return (store) =>
       repeatEvery(this.options.clock, STORE_TIMEOUT_MS_MIN, () => {
         ticks++;
@@ -166,7 +169,8 @@ export class DirectStores {
 
   /** An address may lead elsewhere on this machine than on the owner's, and what is written there would be lost. */
   async #checkSegment(places: BlobPlaces, { shard, file }: ShardRecord): Promise<void> {
-    const [address, { disk, segment }] = [addressOf(places, shard), placeOf(places.location, shard)];
+    const address = addressOf(places, shard);
+const { disk, segment } = placeOf(places.location, shard);
     try {
       if (!(await file.read(0, SEGMENT_HEADER_BYTES)).equals(encodeSegmentHeader({ pool: places.pool, disk, segment })))
         refuse('ESTALE', 'it lacks a segment that the leader has created');
@@ -178,7 +182,8 @@ export class DirectStores {
   }
 
   async #record(places: BlobPlaces, shard: number): Promise<ShardRecord> {
-    const [{ pool, location, timeoutMs }, { connect, clock, random }] = [places, this.options];
+    const { pool, location, timeoutMs } = places;
+const { connect, clock, random } = this.options;
     const address = addressOf(places, shard);
     if (this.#isAvoided(address)) refuse('EAGAIN', 'a store has failed a moment ago');
     const name = `${timeoutMs} ${address}`;

@@ -129,7 +129,8 @@ export class Decoder {
       async (stored) => {
         const altered = new Set<number>();
         const stepBytes = Math.min(shardBytes, FUSE_IO_BYTES_MAX / 4);
-        const [found, parity] = [Buffer.allocUnsafe(stepBytes), Buffer.allocUnsafe(stepBytes)];
+        const found = Buffer.allocUnsafe(stepBytes);
+const parity = Buffer.allocUnsafe(stepBytes);
         // Small steps keep the computation of parity from holding up the event loop.
         for (let at = 0; at < shardBytes; at += stepBytes) {
           const bytes = Math.min(stepBytes, shardBytes - at);
@@ -242,7 +243,8 @@ export class Decoder {
 
   #open(location: Location): Opened {
     const { blob, codec, encoding, bytes } = location;
-    const cache = (this.#opened ??= new LRUCache({ max: DECODED_BLOBS_MAX }));
+    this.#opened ??= new LRUCache({ max: DECODED_BLOBS_MAX });
+const cache = this.#opened;
     let opened = cache.get(blob);
     if (opened?.layout.codec !== codec || encoding === undefined || !sameEncoding(opened.layout.encoding, encoding)) {
       this.#checkCodec(location);

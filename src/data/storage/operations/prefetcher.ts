@@ -54,7 +54,8 @@ export class Prefetcher {
     const region = 1 << Math.floor((offset * REGIONS) / shardBytes);
     if (heat.fetched || (heat.regions & region) !== 0) return;
     heat.regions |= region;
-    if (++heat.count >= PREFETCH_REGIONS_MIN) heat.fetched = this.#fetch(location, shard);
+    heat.count++;
+if (heat.count >= PREFETCH_REGIONS_MIN) heat.fetched = this.#fetch(location, shard);
   }
 
   /** Returns whether a prefetch explains why a read of these disks is late. If so, hedging would only make other disks busy too. */

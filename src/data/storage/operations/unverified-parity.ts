@@ -31,7 +31,8 @@ export class UnverifiedParity {
    */
   async verified(location: Location): Promise<Location> {
     const { blob } = location;
-    const verdicts = (this.#verdicts ??= new LRUCache({ max: VERDICTS_MAX }));
+    this.#verdicts ??= new LRUCache({ max: VERDICTS_MAX });
+const verdicts = this.#verdicts;
     const judging = verdicts.get(blob) ?? this.#slots.run(() => this.#compare(location));
     verdicts.set(blob, judging);
     let verdict: ParityVerdict | undefined;

@@ -47,7 +47,8 @@ export async function checkAccounts(reading: Reading, findings: Findings): Promi
 const TRUSTED = { user: 'trustedUsers', group: 'trustedGroups' } as const;
 
 function untrust(roleName: string, kind: 'user' | 'group', name: string): Repair {
-  const [key, field] = [rows.roleKey(roleName), TRUSTED[kind]];
+  const key = rows.roleKey(roleName);
+const field = TRUSTED[kind];
   return async (change) => {
     const value = await change.get(key);
     const role = value && rows.decodeRole({ key, value });

@@ -93,7 +93,8 @@ export async function checkBlobs(reading: Reading, findings: Findings, options: 
       await checkLocation(reading, findings, options, value.blob, value.location);
       run.ids[run.size] = value.blob;
       run.bytes[run.size] = value.location === undefined || value.location.bytes === 0 ? Infinity : contentBytesOf(value.location);
-      if (++run.size < CHECK_BLOBS_MAX) continue;
+      run.size++;
+if (run.size < CHECK_BLOBS_MAX) continue;
       run.end = value.blob;
       more = true;
       break;

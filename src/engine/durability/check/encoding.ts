@@ -41,7 +41,12 @@ export async function checkEncoding(reading: Reading, findings: Findings): Promi
   const tables = new Set<number>();
   const damaged = new Set<number>();
   const unknown = new Map<number, number>();
-  let [rows, inodes, blobs, usedBytes, highestIno, highestNumber] = [0, 0, 0, 0, 0, 0];
+  let rows = 0;
+let inodes = 0;
+let blobs = 0;
+let usedBytes = 0;
+let highestIno = 0;
+let highestNumber = 0;
   for await (const page of pagesOf(reading, { start: Buffer.from([0]), end: Buffer.from([0xff]), limit: Number.MAX_SAFE_INTEGER }))
     for (const row of page) {
       rows++;

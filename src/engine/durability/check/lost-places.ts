@@ -62,7 +62,8 @@ async function recordsOf(options: LostPlacesOptions, blobs: ReadonlySet<BlobId>)
   for (const disk of disks)
     try {
       for await (const record of storage.scanRecords(disk, undefined, { frames: false })) {
-        if (++records % RECORDS_BETWEEN_PAUSES === 0) await pause(0);
+        records++;
+if (records % RECORDS_BETWEEN_PAUSES === 0) await pause(0);
         if (record.kind !== 'record' || !blobs.has(record.blob)) continue;
         const free = await view.scan(freeRangeOfBlob(record.blob, COLLECT_BLOBS_MAX));
         const isFree = free.some(({ value }) => samePlace(locationIn(value)?.shards[record.shard] ?? MISSING, record));

@@ -169,7 +169,8 @@ async function checkLinks(reading: Reading, findings: Findings, first: number, c
   /** The number of names of each inode, capped at 255. */
   const names = new Uint8Array(count);
   for await (const { parent, ino, type } of dirents(reading)) {
-    const [target, folder] = [ino - first, parent - first];
+    const target = ino - first;
+const folder = parent - first;
     if (target >= 0 && target < count) {
       links[target] = (links[target] ?? 0) + 1;
       names[target] = Math.min(255, (names[target] ?? 0) + 1);

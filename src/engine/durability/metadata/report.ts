@@ -37,7 +37,9 @@ export const PART_NAMES: Readonly<Record<MetadataPart, string>> = {
 
 export function reportOf(items: readonly MetadataItem[]): MetadataReport {
   const those = (wanted: Outcome['state']): MetadataItem[] => items.filter(({ state }) => state === wanted);
-  const [damaged, unverified, repaired] = [those('damaged'), those('unverified'), those('repaired')];
+  const damaged = those('damaged');
+const unverified = those('unverified');
+const repaired = those('repaired');
   const verified = { replica: 0, 'working-replica': 0, log: 0, superblock: 0, lineage: 0, backup: 0 };
   for (const { part } of [...those('verified'), ...repaired]) verified[part]++;
   const problems = [...damaged, ...unverified, ...repaired]

@@ -124,7 +124,8 @@ export class BackupWriter {
    * @throws what `pieces` throws; OperatingError EIO if no copy could be written
    */
   async write(options: WriteBackupOptions): Promise<Disk[]> {
-    const temporary = `${BACKUP_DIRECTORY}/${options.name}.${++this.#begun}${UNFINISHED}`;
+    this.#begun++;
+const temporary = `${BACKUP_DIRECTORY}/${options.name}.${this.#begun}${UNFINISHED}`;
     this.#beingWritten.add(temporary);
     try {
       return await writeCopies(options, temporary, this.#beingWritten);

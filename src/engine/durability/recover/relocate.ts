@@ -84,7 +84,8 @@ class DiskPass {
     for await (const record of storage.scanRecords(number, undefined, { frames: false })) {
       if (record.kind !== 'record') continue;
       await this.#record(record);
-      if (++this.records % 64 === 0) {
+      this.records++;
+if (this.records % 64 === 0) {
         progress(this.records, this.#total);
         await clock.yield();
       }

@@ -64,7 +64,8 @@ export async function restoreRows({ index, clock, progress }: RestoreOptions, re
   const settings: Row[] = [];
   const put = async (): Promise<void> => {
     const rows = waiting;
-    [waiting, bytes] = [[], 0];
+    waiting = [];
+bytes = 0;
     await index.transact(async (tx) => {
       for (const { key, value } of rows) tx.put(key, value);
     });

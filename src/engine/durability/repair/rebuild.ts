@@ -103,7 +103,8 @@ export class Rebuilder {
           .durable()
           .catch((error: unknown) => {
             crashOnBug(error);
-            return (this.#failure = error);
+            this.#failure = error;
+return this.#failure;
           })
           .finally(() => (this.#flush = undefined));
         break;

@@ -139,7 +139,8 @@ export class Scrub implements JobKind {
     };
     await allEnded(Array.from({ length: workers }, worker));
     await this.#awaitHeal(context);
-    const parity = (cursor.parity ??= newParityCursor());
+    cursor.parity ??= newParityCursor();
+const parity = cursor.parity;
     await scrubParity(this.#options, context, parity, () => context.save(cursor));
     if (parity.counts.wrongShards > 0) await this.#awaitHeal(context);
     context.progress.message = null;
@@ -353,7 +354,8 @@ class DiskScrub {
           await this.#damaged(location.blob, shard);
         }
         await this.#pace.after(clock.monotonicMs() - beginMs, 0, this.#wanted, this.#context);
-        if (++checked % ROWS_BETWEEN_YIELDS === 0) await clock.yield();
+        checked++;
+if (checked % ROWS_BETWEEN_YIELDS === 0) await clock.yield();
       }
       if (disks.disk(this.#disk) === undefined) throw new DiskUnreadable(new OperatingError('ENODEV', 'the disk is offline'));
       if (last !== undefined) await this.#goTo({ phase: 'walk', after: last });

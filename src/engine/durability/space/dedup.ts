@@ -66,7 +66,8 @@ export class Dedup implements JobKind {
 
   check(options: JobOptions, running = options): void {
     checkPace(options);
-    const [wanted, current] = [optionsOf(options), optionsOf(running)];
+    const wanted = optionsOf(options);
+const current = optionsOf(running);
     if (wanted.directory !== current.directory || wanted.dryRun !== current.dryRun)
       refuse('EBUSY', 'a dedup with other options is in progress', 'Wait for it, or end it with --cancel.');
   }
@@ -133,7 +134,7 @@ export class Dedup implements JobKind {
     const job = automatic ? { options: { priority: 'low' } } : context;
     let sinceMs = clock.monotonicMs();
     return {
-      ...{ number, below, directory, dryRun, totals },
+      number, below, directory, dryRun, totals,
       isOnline: (location) => new DiskView(disks).good(location, []) === location.shards.length,
       onDamage: ({ blob, shards }, { shard, code }) => onDamage({ blob, shard, code, disk: shards[shard]?.disk ?? 0 }),
       onPlanned: (bytes) => {

@@ -37,7 +37,8 @@ export async function keptEpoch(index: Pick<IndexStore, 'get'>): Promise<number 
 
 /** Works like `keptEpoch`, and also covers the blobs that another partition may have borrowed without this index knowing. */
 export async function protectedEpoch(index: Pick<IndexStore, 'get'>): Promise<number | undefined> {
-  const [kept, unverified] = [await keptEpoch(index), await unverifiedLoansEpoch(index)];
+  const kept = await keptEpoch(index);
+const unverified = await unverifiedLoansEpoch(index);
   return unverified > (kept ?? 0) ? unverified : kept;
 }
 
@@ -53,9 +54,11 @@ export const NUMBERING: readonly Buffer[] = [countersKey(), restoredKey()];
 /** Writes the counters of an export, but continues the numbers of the index that it replaces if that is further. */
 export async function restoreNumbering(tx: Transaction, rows: readonly Row[]): Promise<void> {
   const exported = { get: (key: Uint8Array) => rows.find((row) => row.key.equals(key))?.value };
-  const [value, present] = [exported.get(countersKey()), await tx.get(countersKey())];
+  const value = exported.get(countersKey());
+const present = await tx.get(countersKey());
   const [older, newer] = [value, present].map((row) => row && attempt(() => decodeCounters(row)));
-  const [olderEpoch, newerEpoch] = [await restoredEpoch(exported), newer === undefined ? 0 : await restoredEpoch(tx)];
+  const olderEpoch = await restoredEpoch(exported);
+const newerEpoch = newer === undefined ? 0 : await restoredEpoch(tx);
   const epoch = Math.max(olderEpoch, newerEpoch);
   const advanced = (nextIno: number, since: number): number => nextIno + (epoch - since) * NUMBERS_PER_EPOCH;
   tx.put(restoredKey(), encodeSetting(String(epoch)));

@@ -100,7 +100,8 @@ export async function freeStranded(options: StrandedOptions): Promise<StrandedRe
   };
   for await (const record of storage.scan(options.filter)) {
     if (!(await proceeds())) break;
-    if (++records % COLLECT_BLOBS_MAX === 0) await clock.yield();
+    records++;
+if (records % COLLECT_BLOBS_MAX === 0) await clock.yield();
     if ((await isKnown(index, storage, record)) || (await isFollowed(options, record))) continue;
     // The row may have changed to name this record while its shard was being read.
     if (await isKnown(index, storage, record)) continue;

@@ -52,16 +52,20 @@ export class SearchScope {
     const isDue = Math.abs(clock.now().seconds - fullSeconds) >= FULL_SEARCH_SECONDS;
     if (!isDue || !allOnline || clock.monotonicMs() < this.#notBeforeMs) return false;
     this.#notBeforeMs = clock.monotonicMs() + FULL_SEARCH_DELAY_MS;
-    return (this.#wantsAll = true);
+    this.#wantsAll = true;
+return this.#wantsAll;
   }
 
   /** @param search resolves with true if it has ended with all stores online. Without a filter it covers all segments. */
   async run(search: (filter?: SegmentFilter) => Promise<boolean>): Promise<void> {
     const { index, epoch, clock } = this.options;
-    const [last, kept, wanted] = [await lastSearch(index), (await protectedEpoch(index)) ?? null, this.#wantsAll];
+    const last = await lastSearch(index);
+const kept = (await protectedEpoch(index)) ?? null;
+const wanted = this.#wantsAll;
     // A recovery changes which records are stranded, and so does the decision about it.
     const since = wanted || last?.kept !== kept ? undefined : last;
-    let isComplete = (this.#wantsAll = false);
+    let isComplete = false;
+this.#wantsAll = isComplete;
     try {
       isComplete = await search(since && ((segments) => chosen(segments, since)));
     } finally {

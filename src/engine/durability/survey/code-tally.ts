@@ -40,7 +40,8 @@ export class CodeTally {
       const zone = this.zoneOf(disk);
       if (zone === undefined) continue;
       const count = (inZones?.get(zone) ?? 0) + 1;
-      (inZones ??= new Map()).set(zone, count);
+      inZones ??= new Map();
+inZones.set(zone, count);
       code.zoneShards = Math.max(code.zoneShards, count);
     }
     return code;

@@ -74,7 +74,10 @@ export class SegmentFiles {
       const segments = this.#listed.get(disk);
       const bytes = segments?.get(segment);
       if (bytes !== undefined) segments?.set(segment, bytes + recordBytes);
-      else if (segments !== undefined) (doubts ??= []).push(shard);
+      else if (segments !== undefined) {
+doubts ??= [];
+doubts.push(shard);
+}
     });
     return doubts === undefined ? NONE : this.#confirmed(location, doubts);
   }

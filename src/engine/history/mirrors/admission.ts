@@ -98,7 +98,8 @@ function admitToMirror(
   states: readonly KeptState[],
   base: Snapshot | undefined,
 ): Admission {
-  const [shown, { target }] = [pathText(path), transfer];
+  const shown = pathText(path);
+const { target } = transfer;
   if (holds.state.id === target.id) refuse('EALREADY', `${shown} already has the snapshot ${describe(target)}`);
   if (holds.state.id === transfer.base?.id) return adopted ? { base, discards: force && base !== undefined } : { discards: false };
   if (force && (transfer.base === undefined || base !== undefined)) return { base, discards: true };
@@ -133,10 +134,8 @@ export async function checkUnchanged(
   const { index } = metadataStore;
   // Storage classes belong to this pool, and the operator may change them in a mirror too.
   const classes = { nameOf: () => '' };
-  const [before, after] = [
-    await SavedTree.open(index, clock, base, directory),
-    await SavedTree.open(index, clock, { id: Infinity, full: true }, directory),
-  ];
+  const before = await SavedTree.open(index, clock, base, directory);
+const after = await SavedTree.open(index, clock, { id: Infinity, full: true }, directory);
   const changed = (): never =>
     refuse(
       'ESTALE',

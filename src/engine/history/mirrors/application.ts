@@ -83,7 +83,8 @@ export class Application {
       changeReceipt(change, metadataStore, plan.directory, { cursor: step.cursor });
       return value;
     });
-    await (++this.#steps % UNSETTLED_STEPS_MAX === 0 ? changes.settled() : parts.clock.yield());
+    this.#steps++;
+await (this.#steps % UNSETTLED_STEPS_MAX === 0 ? changes.settled() : parts.clock.yield());
     return result;
   }
 

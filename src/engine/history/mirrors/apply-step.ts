@@ -211,7 +211,8 @@ export class ApplyStep {
     this.parts.xattrs.changedBy(change, row.ino);
     if (value !== undefined) {
       // The sum also counts the values that are being replaced. The way back to a snapshot must not be refused.
-      if ((this.#cursor.xattrBytes += value.length + XATTR_ROW_BYTES) > 3 * XATTRS_BYTES_MAX && this.plan.origin === undefined)
+      this.#cursor.xattrBytes += value.length + XATTR_ROW_BYTES;
+if (this.#cursor.xattrBytes > 3 * XATTRS_BYTES_MAX && this.plan.origin === undefined)
         inconsistent('a file has too many extended attributes');
     }
     change.putInode(await withXattr(change, row, name, value && encodeBytes(value)));
@@ -219,7 +220,8 @@ export class ApplyStep {
 
   async #link({ id, place }: RecordOf<'link'>): Promise<void> {
     const { links } = this;
-    const [ino, local] = [await this.inoOf(id), await this.#local(place)];
+    const ino = await this.inoOf(id);
+const local = await this.#local(place);
     if (await this.#vacate(id, local, ino)) return links.remind(await links.row(ino), local);
     await links.add(await links.release(await links.row(ino)), local, false);
   }
@@ -233,12 +235,14 @@ export class ApplyStep {
   async #content(record: ContentRecord): Promise<boolean> {
     const cursor = this.#cursor;
     const row = await this.links.row(cursor.node || inconsistent('data belongs to no file'));
-    const [start, end] = [record.offset + cursor.within, record.offset + record.bytes];
+    const start = record.offset + cursor.within;
+const end = record.offset + record.bytes;
     if (!isRegular(row.mode) || start < cursor.offset || end > row.size) inconsistent('data overlaps, or lies past the end of its file');
     const found = await (record.kind === 'share' ? this.#shared(record, start) : this.#extentsFor(record.kind, start, end));
     this.#append(row, found.extents);
     if (record.kind === 'data') cursor.data += found.end - start;
-    [cursor.offset, cursor.within] = [found.end, found.end < end ? found.end - record.offset : 0];
+    cursor.offset = found.end;
+cursor.within = found.end < end ? found.end - record.offset : 0;
     return found.end === end;
   }
 

@@ -28,7 +28,10 @@ export class ChunkTable {
   add(hash: number, blobStart: number, offset: number, bytes: number): void {
     if (!isWorthRemembering(bytes, this.#size / SPOOLED_CHUNKS_MAX)) return;
     if (this.#starts.at(-1) !== blobStart) this.#starts.push(blobStart);
-    const [entry, chain, blob] = [++this.#size, hash % CHAINS, this.#starts.length - 1];
+    this.#size++;
+const entry = this.#size;
+const chain = hash % CHAINS;
+const blob = this.#starts.length - 1;
     const block = (this.#blocks[Math.floor(entry / BLOCK_ENTRIES)] ??= new Uint32Array(BLOCK_ENTRIES * FIELDS));
     block.set([Math.floor(hash / CHAINS), this.#chains[chain] ?? 0, blob, offset - blobStart], (entry % BLOCK_ENTRIES) * FIELDS);
     this.#chains[chain] = entry;
@@ -38,7 +41,7 @@ export class ChunkTable {
   /** Returns the offset of the last chunk with this hash, and counts a use of its blob. A blob that has too many is not proposed. */
   take(hash: number): number | undefined {
     // A sender can choose chunks that all fall into one chain.
-    for (let [entry, steps] = [this.#chains[hash % CHAINS] ?? 0, 0]; entry !== 0 && steps < CHAIN_STEPS_MAX; steps++) {
+    for (let entry = this.#chains[hash % CHAINS] ?? 0, steps = 0; entry !== 0 && steps < CHAIN_STEPS_MAX; steps++) {
       const at = (entry % BLOCK_ENTRIES) * FIELDS;
       const [rest, next = 0, blob = 0, offset = 0] = this.#blocks[Math.floor(entry / BLOCK_ENTRIES)]?.subarray(at, at + FIELDS) ?? [];
       if (rest === Math.floor(hash / CHAINS))

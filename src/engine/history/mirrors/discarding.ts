@@ -31,7 +31,8 @@ function removeIfEmpty({ changes, activeInodes, metadataStore }: ReceiverParts, 
   return changes.run(async (change, now) => {
     const row = await change.inode(directory);
     if (row?.size !== 0 || row.links === 0 || metadataStore.buckets.has(directory) || change.quotas.isSet(directory)) return;
-    const [name, above] = [await nameOf(change, row), await change.inode(row.parent)];
+    const name = await nameOf(change, row);
+const above = await change.inode(row.parent);
     const entry = name === undefined ? undefined : await change.dirent(row.parent, name);
     if (name === undefined || above === undefined || entry === undefined) return;
     change.deleteDirent(row.parent, name, entry);

@@ -60,7 +60,8 @@ export class MirrorLinks {
       return changedInode(row, { links: 0, flags: row.flags & ~INODE_HIDDEN });
     }
     const entry = (await change.dirent(place.parent, place.name)) ?? refuse('EIO', `inode ${row.ino} has lost its name`);
-    const [above, isDir] = [await this.directory(place.parent), isDirectory(row.mode)];
+    const above = await this.directory(place.parent);
+const isDir = isDirectory(row.mode);
     change.deleteDirent(place.parent, place.name, entry);
     change.putInode(changedInode(above, { size: above.size - 1, links: above.links - Number(isDir) }));
     if (isDir) return row;
@@ -106,10 +107,14 @@ export class MirrorLinks {
     const isDir = isDirectory(row.mode);
     if ((row.flags & INODE_HIDDEN) !== 0 || (!isDir && row.links >= LINKS_MAX)) inconsistent('a file has too many links');
     const cookie = above.nextCookie;
-    const [linked, grown] = [draftOf(row), draftOf(above)];
+    const linked = draftOf(row);
+const grown = draftOf(above);
     if (!isDir && linked.links++ > 0) linked.flags |= INODE_HAD_NAMES;
-    [linked.parent, linked.cookie] = [above.ino, cookie];
-    [grown.size, grown.links, grown.nextCookie] = [above.size + 1, above.links + Number(isDir), cookie + 1];
+    linked.parent = above.ino;
+linked.cookie = cookie;
+    grown.size = above.size + 1;
+grown.links = above.links + Number(isDir);
+grown.nextCookie = cookie + 1;
     change.putDirent(above.ino, name, { ino: row.ino, type: fileType(row.mode), cookie });
     change.putInode(linked);
     change.putInode(grown);
@@ -118,7 +123,7 @@ export class MirrorLinks {
   async #checkMove(row: InodeRow, to: InodeRow): Promise<void> {
     const { change } = this;
     const { buckets } = this.parts.metadataStore;
-    for (let [at, depth] = [to, 0]; at.ino !== this.top; at = await this.directory(at.parent))
+    for (let at = to, depth = 0; at.ino !== this.top; at = await this.directory(at.parent))
       if (at.ino === row.ino || ++depth > DIRECTORY_DEPTH_MAX) inconsistent('it moves a directory into itself');
     if (buckets.size > 0 && (await bucketAround(change, buckets, to.ino)) && (await bucketWithin(change, buckets, row.ino)))
       inconsistent('it moves a bucket into another');

@@ -189,7 +189,8 @@ export class ReadAhead implements ChangeSink {
   }
 
   async *#changesOf({ items }: Batch): AsyncGenerator<readonly Change[], void, undefined> {
-    let [changes, bytes] = [[] as Change[], 0];
+    let changes: Change[] = [];
+let bytes = 0;
     for (const listed of items) {
       const item = listed.kind === 'share' ? await this.#resolved(listed) : listed;
       if (item.kind !== 'read') {
@@ -208,9 +209,11 @@ export class ReadAhead implements ChangeSink {
       for (let at = 0; at < result.length; at += CHANGE_DATA_BYTES_MAX) {
         const data = result.subarray(at, at + CHANGE_DATA_BYTES_MAX);
         changes.push({ kind: 'data', offset: item.read.extent.offset + at, bytes: data.length, data });
-        if ((bytes += data.length) < BATCH_BYTES) continue;
+        bytes += data.length;
+if (bytes < BATCH_BYTES) continue;
         yield changes;
-        [changes, bytes] = [[], 0];
+        changes = [];
+bytes = 0;
       }
     }
     if (changes.length > 0) yield changes;

@@ -58,7 +58,8 @@ async function directoryFor(
   parts: ReceiverParts,
   path: readonly string[],
 ): Promise<{ top: InodeRow; isMade: boolean }> {
-  let [top, depth] = [must(await change.inode(ROOT_INO), 'the root'), 0];
+  let top = must(await change.inode(ROOT_INO), 'the root');
+let depth = 0;
   for (let entry; depth < path.length && (entry = await change.dirent(top.ino, path[depth] ?? '')) !== undefined; depth++)
     top = (await change.inode(entry.ino)) ?? refuse('EIO', `inode ${entry.ino} is missing`);
   await checkPlace(parts.metadataStore, pathText(path), top, depth === path.length);
@@ -94,7 +95,8 @@ async function reopenReceipt({ metadataStore, changes }: ReceiverParts, options:
   const promotes = options.promote === true;
   if (promotes || metadataStore.mirrors.interrupted.has(directory))
     await changes.run(async (change) => {
-      const [top, shown] = [await rowAt(metadataStore, options.path), pathText(options.path)];
+      const top = await rowAt(metadataStore, options.path);
+const shown = pathText(options.path);
       const row = metadataStore.mirrors.stored(directory);
       if (top?.ino !== directory || row?.receipt === undefined) refuse('EBUSY', `${shown} has just changed`);
       await checkPlace(metadataStore, shown, top, true);
@@ -114,7 +116,8 @@ async function takeSpool(
   for (const { directory, receipt } of change.mirrors.interrupted.values()) {
     if (receipt === undefined || !resumes(parts, options, receipt) || parts.isInUse(directory)) continue;
     const { records, data, position } = receipt;
-    const [old, spool] = [await change.inode(directory), await change.inode(data)];
+    const old = await change.inode(directory);
+const spool = await change.inode(data);
     if ((old?.size ?? 0) === 0 || spool === undefined || change.quotas.effective(spool.quota) !== change.quotas.effective(top.quota))
       continue;
     putMirror(change, parts.metadataStore, directory, undefined);

@@ -105,11 +105,14 @@ export class Restoring {
       ({ row } = made);
       this.parts.xattrs.changedBy(change, node);
       for (const { reason } of made.reductions)
-        this.applying.note(
-          ++this.#reduced > NAMED_FILES_MAX
+        {
+this.#reduced++;
+this.applying.note(
+          this.#reduced > NAMED_FILES_MAX
             ? 'More files have reduced permissions.'
             : `For ${path === '' ? 'the restored directory' : toText(path.slice(1))}, ${reason}.`,
         );
+}
     }
     // A copy is new to the lifecycle rules of a bucket into which it is moved.
     const now = this.parts.clock.now();
@@ -120,7 +123,8 @@ export class Restoring {
   }
 
   async #closeTop({ change, links }: ApplyStep): Promise<void> {
-    const [top, { keepers }] = [await links.row(this.applying.directory), this.plan];
+    const top = await links.row(this.applying.directory);
+const { keepers } = this.plan;
     const uid = keepers.includes(top.uid) ? top.uid : (keepers[0] ?? 0);
     if (uid === top.uid && (top.mode & 0o077) === 0) return;
     change.putInode(changedInode(await madePrivate(change, top), { uid }));

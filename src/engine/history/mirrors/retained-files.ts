@@ -63,7 +63,8 @@ async function successorOf(
   const { path } = place;
   const same = await live.linkedInode(await inodeAt(live, top, place));
   if (same?.version === version) return same;
-  let [bucket, depth] = [top, 0];
+  let bucket = top;
+let depth = 0;
   for (; depth < path.length && !metadataStore.buckets.has(bucket); depth++)
     bucket = (await live.dirent(bucket, path[depth] ?? ''))?.ino ?? 0;
   if (!metadataStore.buckets.has(bucket)) return undefined;
@@ -84,7 +85,8 @@ async function isSameFile(parts: ReceiverParts, old: SavedFile, next: SavedFile)
   if (!isRegular(mode) || size !== next.row.size || !sameTime(mtime, next.row.mtime)) return false;
   for (let start = 0; start < size; await parts.clock.yield()) {
     parts.checkRunning();
-    const [a, b] = [await runAt(parts, old, start), await runAt(parts, next, start)];
+    const a = await runAt(parts, old, start);
+const b = await runAt(parts, next, start);
     const isRead = a.kind !== 'lost' && (a.kind === 'data' || b.kind === 'data');
     const span = { start, end: Math.min(a.end, b.end, isRead ? start + COMPARED_BYTES : Infinity) };
     const bytesOf = async ({ state, row }: SavedFile, { kind }: Run): Promise<Buffer> =>

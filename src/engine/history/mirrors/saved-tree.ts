@@ -84,7 +84,8 @@ export class SavedTree {
 
   /** Lets other work run now and then. */
   pause(): Promise<void> | undefined {
-    return ++this.#steps % YIELD_LINKS === 0 ? this.clock.yield() : undefined;
+    this.#steps++;
+return this.#steps % YIELD_LINKS === 0 ? this.clock.yield() : undefined;
   }
 
   async row(ino: Ino): Promise<InodeRow> {

@@ -49,7 +49,8 @@ export class Sender implements PoolOutgoing {
     const { changeCount } = metadataStore;
     const shown = pathText(path);
     const state = new SavedState(metadataStore.index, snapshot.id, clock);
-    const [row, parent] = [await rowAt(state, path), await rowAt(state, path.slice(0, -1))];
+    const row = await rowAt(state, path);
+const parent = await rowAt(state, path.slice(0, -1));
     if (!isPresent(snapshot)) checkLive(metadataStore, snapshot);
     if (row === undefined || parent === undefined) return refuse('ENOENT', `the snapshot "${snapshot.name}" has no ${shown}`);
     const place = { kind: 'name', parent: parent.ino, name: path.at(-1) ?? '' } as const;
@@ -59,10 +60,8 @@ export class Sender implements PoolOutgoing {
       if (only !== undefined) refuse('ENOTDIR', `${shown} is not a directory`, 'Only a directory can be sent incrementally.');
       await checkBase(parts, options, since, row.ino);
     }
-    const [base, target] = [
-      since && (await stateOf(metadataStore, pool, since, row.ino)),
-      await stateOf(metadataStore, pool, snapshot, row.ino),
-    ];
+    const base = since && (await stateOf(metadataStore, pool, since, row.ino));
+const target = await stateOf(metadataStore, pool, snapshot, row.ino);
     const transfer = { source: pool, path: shown.slice(0, PATH_CHARS_MAX), ...(base && { base }), target };
     return new Sender(parts, options, transfer, only === undefined ? row.ino : parent.ino, only, changeCount);
   }
@@ -141,7 +140,8 @@ export class Sender implements PoolOutgoing {
       for (const piece of pieces)
         for (const part of piece.kind === 'blob' && sharing !== undefined ? await sharing.divide(file.row.ino, piece) : [piece])
           if (part.kind === 'inline' || (part.kind === 'blob' && part.blob !== GIVEN_UP)) bytes += part.bytes;
-      if ((at = end) < file.row.size) await clock.yield();
+      at = end;
+if (at < file.row.size) await clock.yield();
     }
     return bytes;
   }

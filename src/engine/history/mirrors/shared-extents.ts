@@ -92,7 +92,8 @@ export class SharedExtents {
       const { pieces, end } = await metadataStore.exclusively(() => piecesFrom(metadataStore.index, file, base, at));
       for (const piece of pieces.filter(isInside))
         if (await this.#isShared(piece.blob)) await visit({ ...piece, bytes: Math.min(piece.bytes, last - piece.offset) });
-      if ((at = end) < last) await this.pause();
+      at = end;
+if (at < last) await this.pause();
     }
   }
 
@@ -105,8 +106,10 @@ export class SharedExtents {
     const wanted = new Map<BlobId, Wanted>();
     const count = async ({ blob, blobOffset: start, bytes }: BlobExtent): Promise<void> => {
       const known = wanted.get(blob) ?? { start, end: 0, references: await referencesTo(this.metadataStore, blob) };
-      [known.start, known.end] = [Math.min(known.start, start), Math.max(known.end, start + bytes)];
-      if (--known.references <= 0) wanted.delete(blob);
+      known.start = Math.min(known.start, start);
+known.end = Math.max(known.end, start + bytes);
+      known.references--;
+if (known.references <= 0) wanted.delete(blob);
       else if (wanted.size < BASE_SEARCH_BLOBS_MAX) wanted.set(blob, known);
     };
     let changes = 0;

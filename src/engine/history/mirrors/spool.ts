@@ -116,7 +116,8 @@ export class SpoolWriter {
   async #load(): Promise<void> {
     const { metadataStore } = this.parts;
     const { records, data } = receivingAt(metadataStore, this.directory).receipt;
-    let [start, blobStart] = [0, 0];
+    let start = 0;
+let blobStart = 0;
     await eachRecord(this.parts, await spoolRow(metadataStore, records), (encoded) => {
       const reader = new ByteReader(encoded);
       const record = getChange(reader, BLOB_BYTES_MAX);
@@ -146,7 +147,8 @@ export class SpoolWriter {
       const rest = this.#restOfChunk(offset + at);
       if (this.#openBytes === 0 && (this.#dataBytes + rest > this.parts.windows.bytes || this.#records.length >= RECORDS_BYTES))
         await this.#flush();
-      const buffer = (this.#data ??= this.parts.windows.take());
+      this.#data ??= this.parts.windows.take();
+const buffer = this.#data;
       const bytes = data.copy(buffer, this.#dataBytes, at, Math.min(data.length, at + rest));
       at += bytes;
       this.#dataBytes += bytes;
@@ -159,7 +161,8 @@ export class SpoolWriter {
 
   async #endChunk(): Promise<void> {
     const bytes = this.#openBytes;
-    const [start, offset] = [this.#dataBytes - bytes, this.position.offset - bytes];
+    const start = this.#dataBytes - bytes;
+const offset = this.position.offset - bytes;
     const buffer = must(this.#data, 'an open chunk has a buffer');
     const chunk = buffer.subarray(start, start + bytes);
     const hash = hashOf(chunk);
@@ -244,8 +247,12 @@ export class SpoolWriter {
     await this.#appended();
     this.#endRun();
     if (this.#records.length === 0) return;
-    const [records, buffer, bytes] = [this.#records.view(), this.#data, this.#dataBytes];
-    [this.#records, this.#data, this.#dataBytes] = [new ByteWriter(4 * KiB), undefined, 0];
+    const records = this.#records.view();
+const buffer = this.#data;
+const bytes = this.#dataBytes;
+    this.#records = new ByteWriter(4 * KiB);
+this.#data = undefined;
+this.#dataBytes = 0;
     this.#dataStart += bytes;
     this.#appending = this.#append(records, buffer?.subarray(0, bytes) ?? Buffer.alloc(0), this.position)
       .catch((error: unknown) => {

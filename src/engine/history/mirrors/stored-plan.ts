@@ -18,7 +18,7 @@ const pieceKey = (spool: Ino, number: number): Buffer => xattrKey(spool, `truste
 
 export async function storePlan(parts: ReceiverParts, spool: Ino, plan: RestorePlan): Promise<void> {
   await dropPlan(parts, spool);
-  for (let [rest, number] = [Buffer.from(JSON.stringify(plan)), 0]; rest.length > 0; rest = rest.subarray(XATTR_VALUE_BYTES_MAX), number++)
+  for (let rest = Buffer.from(JSON.stringify(plan)), number = 0; rest.length > 0; rest = rest.subarray(XATTR_VALUE_BYTES_MAX), number++)
     await parts.metadataStore.change(async (change) => {
       asReceiver(change);
       const row = await spoolRow(change, spool);
@@ -39,7 +39,8 @@ export async function dropPlan({ metadataStore }: ReceiverParts, spool: Ino): Pr
   while ((((await metadataStore.inode(spool))?.flags ?? 0) & INODE_HAS_XATTRS) !== 0)
     await metadataStore.cleanUp(async (change) => {
       asReceiver(change);
-      const [row, [first, second]] = [await spoolRow(change, spool), await change.scan(xattrRange(spool, 2))];
+      const row = await spoolRow(change, spool);
+const [first, second] = await change.scan(xattrRange(spool, 2));
       if (first !== undefined) change.delete(first.key, first.value.length);
       change.putInode(second === undefined ? changedInode(row, { flags: row.flags & ~INODE_HAS_XATTRS }) : row);
     });

@@ -163,7 +163,8 @@ export class TreeDiff extends TreeListing {
     for (const table of Object.values(LINKS))
       for await (const key of this.#keys(table)) {
         if (!(await this.#survives(new KeyReader(key).number()))) continue;
-        const [old, now] = [await linkAt(this.before, key), await linkAt(this.after, key)];
+        const old = await linkAt(this.before, key);
+const now = await linkAt(this.after, key);
         if (old?.ino !== now?.ino || (table === TABLES.version && !isDeepStrictEqual(old, now))) await visit(old, now);
       }
   }
@@ -297,7 +298,8 @@ export class TreeDiff extends TreeListing {
       if (!this.#deferred.has(id)) return;
       await this.#locateDirectory(directoryOf(place));
       if (this.sent.has(id)) return this.sink.add({ kind: 'link', id, place });
-      const [old, row] = [await before.row(id), await after.row(id)];
+      const old = await before.row(id);
+const row = await after.row(id);
       if (await this.#needsNode(old, row)) return this.node(row, place, this.#base(old));
       this.sent.add(id);
       await this.sink.add({ kind: 'link', id, place });

@@ -63,14 +63,16 @@ export async function readSettings(
     const names = ino === ROOT_INO ? [] : name && (await paths.pathOf(name));
     return names && joined(names);
   };
-  const [quotas, rules]: [TreeSettings['quotas'][number][], TreeSettings['rules'][number][]] = [[], []];
+  const quotas: TreeSettings['quotas'][number][] = [];
+const rules: TreeSettings['rules'][number][] = [];
   for await (const [ino, quota] of tableRows(state, 'quota', clock)) {
     const path = await pathOf(ino);
     if (path !== undefined && quota.state !== 'clearing') quotas.push([path, quota.bytesMax ?? null, quota.inodesMax ?? null]);
   }
   for await (const bucket of tableRows(state, 'bucket', clock)) {
     if (!hasRules(bucket)) continue;
-    const [path, { notification, replication }] = [await pathOf(bucket.directory), rulesOf(bucket)];
+    const path = await pathOf(bucket.directory);
+const { notification, replication } = rulesOf(bucket);
     if (path !== undefined) rules.push({ path, notification: [...notification], replicates: replication.length > 0 });
   }
   const number = classOf((await directoriesOn(state, top))[top.length] ?? { flags: 0 });
@@ -87,7 +89,8 @@ export async function applySettings(parts: ReceiverParts, { directory: top, note
     return (await directoriesOn(metadataStore, names, top))[names.length]?.ino;
   };
   await changes.commit(async (change) => {
-    const [row, number] = [await change.inode(top), change.classes.numberOf(settings.topClass)];
+    const row = await change.inode(top);
+const number = change.classes.numberOf(settings.topClass);
     if (row !== undefined && number !== undefined && classOf(row) === 0) change.putInode(withClass(row, number));
   });
   for (const [path, bytesMax, inodesMax] of settings.quotas) {

@@ -93,7 +93,8 @@ export class PathReader {
     const { ino, type } = await resolve(this.#state, path, this.top);
     if (type !== S_IFDIR) refuse('ENOTDIR', 'the path is not a directory');
     const first = direntKey(ino, prefix);
-    const [start, end] = [after < prefix ? first : keyAfter(direntKey(ino, after)), prefixEnd(first)];
+    const start = after < prefix ? first : keyAfter(direntKey(ino, after));
+const end = prefixEnd(first);
     const rows = Buffer.compare(start, end) < 0 ? await this.#state.scan({ start, end, limit: limit + 1 }) : [];
     const entries: PathEntry[] = [];
     let name = '';

@@ -228,7 +228,8 @@ export class PoolPaths implements PathStore {
       try {
         while (!result.done && result.removed < limit) {
           result.done = await changes.commit((change, now) => this.#removeOne(change, path, ino, result.removed === 0, now));
-          if (++result.removed % YIELD_STEPS === 0) await clock.yield();
+          result.removed++;
+if (result.removed % YIELD_STEPS === 0) await clock.yield();
         }
       } finally {
         if (result.removed > 0) await changes.settled();

@@ -34,7 +34,8 @@ export class NameSets {
     this.count++;
     if (names === ALL) return;
     if (name !== undefined) names.add(name);
-    const isFull = ++this.#held > ROLLBACK_NAMES_MAX;
+    this.#held++;
+const isFull = this.#held > ROLLBACK_NAMES_MAX;
     if (isFull) this.#held -= names.size;
     this.#sets.set(directory, isFull ? ALL : names);
     if (this.#sets.size > ROLLBACK_NAMES_MAX) this.#isEverything = true;
@@ -63,7 +64,8 @@ export class MarkedNames extends NameSets {
 
 /** Returns false if only the names of a file have changed. */
 async function differs(old: Seen, now: Seen): Promise<boolean> {
-  const [a, b] = [old.row, now.row];
+  const a = old.row;
+const b = now.row;
   if (a.etag !== b.etag || a.changes !== b.changes || a.version !== b.version || !sameTime(a.atime, b.atime)) return true;
   return a.lockedUntilMs !== b.lockedUntilMs || ((a.flags ^ b.flags) & INODE_LOCK_FLAGS) !== 0 || hasChanged(old, now);
 }
@@ -79,7 +81,8 @@ export interface ChangeSource {
 
 /** Marks each name that leads to another inode than in the snapshot, or to one that has changed. */
 export async function markChanges({ view, clock, since, pause }: ChangeSource, marks: MarkedNames): Promise<void> {
-  const [state, live] = [new SavedState(view, since, clock), new SavedState(view, Infinity, clock)];
+  const state = new SavedState(view, since, clock);
+const live = new SavedState(view, Infinity, clock);
   const paths = new StatePaths(state, clock);
   for await (const key of changedKeys(view, clock, since, Infinity, TABLES.dirent)) {
     const { parent, name } = nameInKey(key);
@@ -118,7 +121,8 @@ export async function markChanges({ view, clock, since, pause }: ChangeSource, m
 
 /** Returns the keys whose older versions or delete markers have changed. */
 export async function changedHistories({ view, clock, since, pause }: ChangeSource): Promise<NameSets> {
-  const [keys, state] = [new NameSets(), new SavedState(view, since, clock, true)];
+  const keys = new NameSets();
+const state = new SavedState(view, since, clock, true);
   for await (const written of changedKeys(view, clock, since, Infinity, TABLES.version)) {
     const reader = new KeyReader(written);
     keys.add(reader.number(), reader.text());

@@ -172,7 +172,8 @@ export class EntryEditor {
     const { ino } = await run.copy(source, async (change, copy, now) => {
       await this.#vacate(change, place, source, now);
       const above = await directory(change, place.parent);
-      const [key, same] = [keyOf(place, source), withIdentity(copy, source, place)];
+      const key = keyOf(place, source);
+const same = withIdentity(copy, source, place);
       const current = key === undefined ? same : await this.histories.asCurrent(change, key, same, now);
       const named = changedInode(current, { links: 1, quota: change.quotas.effective(above.quota) });
       await addEntry(change, place.parent, place.name, withClass(named, run.settings.classOfCopy(source, place.oldParent, above)), now);

@@ -49,7 +49,8 @@ export class PoolRollbacks implements Rollbacks {
         'Use "ostraka snapshot restore", which deletes nothing.',
       );
     const state = new SavedState(metadataStore.index, snapshot.id, clock);
-    let [old, live]: [Ino, Ino | undefined] = [ROOT_INO, ROOT_INO];
+    let old: Ino = ROOT_INO;
+let live: Ino | undefined = ROOT_INO;
     for (const name of path) {
       const entry = await state.dirent(old, name);
       const present: DirentRow | undefined = live === undefined ? undefined : await metadataStore.dirent(live, name);

@@ -42,7 +42,8 @@ export const OUTSIDE_BUCKETS: Surroundings = { hadKeys: false, versions: 'none',
 
 /** Returns what holds for the entries of a directory. */
 export function within(run: RollbackRun, buckets: BucketMatcher, { source, ino, path }: Pair, outer: Surroundings): Surroundings {
-  const [live, saved] = [run.parts.metadataStore.buckets.get(ino), buckets.savedAt(source.ino)];
+  const live = run.parts.metadataStore.buckets.get(ino);
+const saved = buckets.savedAt(source.ino);
   const hadKeys = outer.hadKeys || saved !== undefined;
   if (live?.versioning === undefined) return { hadKeys, versions: outer.versions, bucket: outer.bucket };
   const same = saved?.name === live.name ? saved : undefined;

@@ -22,7 +22,8 @@ export interface Seen {
 
 /** Compares the content, the owner, the mode and the extended attributes of one inode, and the modification time unless it is a directory. */
 export async function hasChanged(before: Seen, after: Seen): Promise<boolean> {
-  const [a, b] = [before.row, after.row];
+  const a = before.row;
+const b = after.row;
   if (a.mode !== b.mode || a.uid !== b.uid || a.gid !== b.gid) return true;
   if (!isDirectory(a.mode)) {
     if (a.size !== b.size || a.generation !== b.generation || !sameTime(a.mtime, b.mtime)) return true;
@@ -36,10 +37,12 @@ export async function hasChanged(before: Seen, after: Seen): Promise<boolean> {
 export async function isCopyOf(options: SnapshotFilesOptions, snapshot: Snapshot, source: InodeRow, row: InodeRow): Promise<boolean> {
   if (fileType(source.mode) !== fileType(row.mode) || source.size !== row.size || !sameTime(source.mtime, row.mtime)) return false;
   if (hasCustomerKey(source) || hasCustomerKey(row)) return source.etag === row.etag;
-  const [old, live] = [new SnapshotFiles(options, snapshot), new SnapshotFiles(options, undefined)];
+  const old = new SnapshotFiles(options, snapshot);
+const live = new SnapshotFiles(options, undefined);
   if (fileType(row.mode) === S_IFLNK) return (await old.readlink(source.ino)).equals(await live.readlink(row.ino));
   for (let at = 0; isRegular(row.mode) && at < row.size; at += MiB) {
-    const [a, b] = [await old.read(source.ino, at, MiB), await live.read(row.ino, at, MiB)];
+    const a = await old.read(source.ino, at, MiB);
+const b = await live.read(row.ino, at, MiB);
     const isEqual = Buffer.concat(a.pieces).equals(Buffer.concat(b.pieces));
     for (const fetched of [a, b]) fetched.release();
     if (!isEqual) return false;
@@ -50,7 +53,8 @@ export async function isCopyOf(options: SnapshotFilesOptions, snapshot: Snapshot
 
 /** Returns true if a live file has the content, the time and the S3 metadata of a file in a snapshot. A damaged file counts as another. */
 export async function isSameObject(options: SnapshotFilesOptions, snapshot: Snapshot, saved: Seen, live: Seen): Promise<boolean> {
-  const [source, row] = [saved.row, live.row];
+  const source = saved.row;
+const row = live.row;
   if (!isRegular(source.mode) || !isRegular(row.mode) || source.size !== row.size || !sameTime(source.mtime, row.mtime)) return false;
   if (await haveOtherXattrs(saved, live, ACCESS_XATTRS)) return false;
   // Any write clears a stored ETag, so an equal one saves reading the content.

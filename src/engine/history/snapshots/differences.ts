@@ -75,7 +75,8 @@ class Differences {
   }
 
   async #pause(): Promise<void> {
-    if (++this.#steps % STEP_ROWS === 0) await this.clock.yield();
+    this.#steps++;
+if (this.#steps % STEP_ROWS === 0) await this.clock.yield();
   }
 
   #keys(table: number): AsyncGenerator<Buffer, void, undefined> {
@@ -87,7 +88,8 @@ class Differences {
     for await (const key of this.#keys(TABLES.dirent)) {
       const name = nameInKey(key);
       if (name.parent >= before.state.id) continue;
-      const [old, now] = [await before.state.dirent(name.parent, name.name), await after.state.dirent(name.parent, name.name)];
+      const old = await before.state.dirent(name.parent, name.name);
+const now = await after.state.dirent(name.parent, name.name);
       if (old?.ino !== now?.ino) yield { parent: name.parent, old: old && { ...name, ...old }, now: now && { ...name, ...now } };
     }
   }

@@ -60,7 +60,8 @@ export async function freedBytesOf(metadataStore: MetadataStore, clock: Pick<Clo
         await metadataStore.exclusively(async () => {
           for (const row of rows) await count(content, extentOfRow(row));
         });
-      if (++steps % STEP_ROWS === 0) await clock.yield();
+      steps++;
+if (steps % STEP_ROWS === 0) await clock.yield();
     }
   return freedBytes;
 }

@@ -76,7 +76,8 @@ export class InodeCopier {
     let offset = from?.offset ?? (source.allocatedBytes === 0 ? source.size : 0);
     for (let reads = 0; offset < source.size && reads < EXTENT_READS && change.entryBytes < CHANGE_STEP_BYTES / 2; reads++) {
       const { extents, end } = await this.state.extents(source, { start: offset, end: source.size });
-      [row, offset] = [withExtents(change, row, extents, this.parts.packer), end];
+      row = withExtents(change, row, extents, this.parts.packer);
+offset = end;
     }
     // A long list of parts leaves no room for what the snapshots must save of a replaced file.
     const isDone = xattrs === undefined && offset >= source.size && change.entryBytes < 2 * CHANGE_STEP_BYTES;
@@ -125,7 +126,8 @@ export class InodeCopier {
       const rows = (owner.flags & INODE_HAS_XATTRS) === 0 ? [] : await of.scan(range);
       return new Map(rows.map(({ key, value }) => [parseXattrKey(key).name, value]));
     };
-    const [wanted, present] = [await page(this.state, source), await page({ scan: async (range) => change.scan(range) }, row)];
+    const wanted = await page(this.state, source);
+const present = await page({ scan: async (range) => change.scan(range) }, row);
     const names = [...new Set([...wanted.keys(), ...present.keys()])].sort();
     for (const name of names.slice(0, REPLACED_XATTRS)) {
       if (ACCESS_XATTRS.includes(name)) continue;

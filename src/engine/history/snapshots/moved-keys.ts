@@ -64,14 +64,15 @@ export class MovedKeys {
     const { run, bucket } = this;
     const { state, options, progress } = run;
     const size = isRegular(row.mode) ? row.size : 0;
-    const [metadata, stored] = [new Map(await readMetadata(state, row)), await state.get(objectKey(row.ino))];
+    const metadata = new Map(await readMetadata(state, row));
+const stored = await state.get(objectKey(row.ino));
     const dropsAcl = options.oldPermissions !== true && metadata.delete(ACL_ENTRY);
     const isWritten = await must(options.moved, 'it has found the bucket').put(bucket, key, {
-      ...{ size, isPrivate: isPrivate && options.oldPermissions !== true, extents: () => this.#extents(row, size) },
+      size, isPrivate: isPrivate && options.oldPermissions !== true, extents: () => this.#extents(row, size),
       storageClass: classOf(row),
       options: {
-        ...{ owner: { uid: row.uid, gid: row.gid }, etag: summaryOf(key, row).etag, metadata },
-        ...{ encryption: parseEtag(row.etag).encryption, checksum: stored && decodeObject(stored).checksum },
+        owner: { uid: row.uid, gid: row.gid }, etag: summaryOf(key, row).etag, metadata,
+        encryption: parseEtag(row.etag).encryption, checksum: stored && decodeObject(stored).checksum,
       },
     });
     if (!isWritten) return void progress.unchanged++;

@@ -40,7 +40,8 @@ export class Moves {
     const { before, after, byInode } = this;
     const { ino, type, parent, name } = gone;
     if (byInode.size >= this.movesMax || byInode.has(ino)) return;
-    const [old, now] = [await before.state.inode(ino), await after.state.inode(ino)];
+    const old = await before.state.inode(ino);
+const now = await after.state.inode(ino);
     const to = now && (await hintedName(after, now));
     if (old === undefined || now === undefined || to === undefined) return;
     if ((await before.state.dirent(to.parent, to.name))?.ino === ino) return;
@@ -63,7 +64,8 @@ export class Moves {
       survives = at === ROOT_INO || this.byInode.has(at) || this.#survivors.get(at);
       if (survives !== undefined) break;
       visited.push(at);
-      const [old, now] = [await this.before.directory(at), await this.after.directory(at)];
+      const old = await this.before.directory(at);
+const now = await this.after.directory(at);
       if (old === undefined || now === undefined || !isSameName(old, now) || visited.includes(old.parent)) survives = false;
       else at = old.parent;
     }

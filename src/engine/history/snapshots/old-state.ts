@@ -122,10 +122,14 @@ export class OldState {
   get tree(): OldTree | undefined {
     const { mirrors, snapshots } = this.options.metadataStore;
     const { changing } = mirrors;
-    if (changing === undefined) return (this.#tree = undefined);
+    if (changing === undefined) {
+this.#tree = undefined;
+return this.#tree;
+}
     if (this.#tree?.top === changing.directory && this.#tree.snapshot.id === changing.receipt?.before) return this.#tree;
     const snapshot = snapshots.live.find(({ id }) => id === changing.receipt?.before);
-    return (this.#tree = snapshot && new OldTree(this.options, changing.directory, snapshot));
+    this.#tree = snapshot && new OldTree(this.options, changing.directory, snapshot);
+return this.#tree;
   }
 
   /** Returns the old state if an inode is to be read from that. */

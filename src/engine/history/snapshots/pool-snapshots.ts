@@ -199,7 +199,9 @@ export class PoolSnapshots implements api.SnapshotStore {
   }
 
   #newRow(change: MetadataTransaction, name: string, scheduled: boolean): api.Snapshot {
-    const [id, slot, created] = [change.newIno(), change.newSnapshotSlot(), this.#options.clock.now()];
+    const id = change.newIno();
+const slot = change.newSnapshotSlot();
+const created = this.#options.clock.now();
     return { id, slot, name, created, heldUntilSeconds: 0, scheduled, deleted: false, full: true };
   }
 

@@ -85,7 +85,8 @@ export class RestoreRun {
   async pause(): Promise<void> {
     const { changes, clock, stopped } = this.parts;
     if (stopped()) refuse('ECANCELED', 'the pool is closing');
-    if (++this.#steps % CHANGE_STEP_ROWS === 0) await changes.settled();
+    this.#steps++;
+if (this.#steps % CHANGE_STEP_ROWS === 0) await changes.settled();
     if (this.#steps % YIELD_STEPS !== 0) return;
     await clock.yield();
     await this.options.onProgress?.({ ...this.progress });

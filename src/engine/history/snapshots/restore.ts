@@ -59,7 +59,8 @@ export class Restore {
     private readonly paths: { readonly from: Path; readonly to: Path },
     options: RestoreOptions,
   ) {
-    const run = (this.#run = new RestoreRun(parts, snapshot, options, paths.from.join('/') === paths.to.join('/')));
+    const run = new RestoreRun(parts, snapshot, options, paths.from.join('/') === paths.to.join('/'));
+this.#run = run;
     this.#paths = new StatePaths(run.state, parts.clock);
     this.#live = new SavedState(parts.metadataStore.index, Infinity, parts.clock);
     this.#settings = new RestoredSettings(run);
@@ -107,7 +108,8 @@ export class Restore {
 
   /** Returns false unless the files return into a bucket that has moved. */
   async #restoreMoved(rows: readonly InodeRow[], path: Path): Promise<boolean> {
-    const [run, found] = [this.#run, this.#savedBucket(rows)];
+    const run = this.#run;
+const found = this.#savedBucket(rows);
     const live = found && (await run.options.moved?.find(found.saved.name));
     if (found === undefined || live === undefined) return false;
     const { name, createdSeconds, owner } = found.saved;
@@ -126,7 +128,9 @@ export class Restore {
 
   /** Returns false unless the copy goes into a bucket that is split or in another partition. */
   async #copyToMoved(rows: readonly InodeRow[]): Promise<boolean> {
-    const [run, { to }, found] = [this.#run, this.paths, this.#savedBucket(rows)];
+    const run = this.#run;
+const { to } = this.paths;
+const found = this.#savedBucket(rows);
     const [name = ''] = to;
     const live = name === '' ? undefined : await run.options.moved?.find(name);
     const entry = live && (await this.parts.metadataStore.dirent(ROOT_INO, name));
@@ -359,7 +363,8 @@ export class Restore {
    */
   async #isRestored(source: InodeRow, ino: Ino, { path, bucket, isExposed }: Place): Promise<boolean> {
     if (ino === source.ino) return this.#isUnchanged(source);
-    const [run, row] = [this.#run, await this.#live.inode(ino)];
+    const run = this.#run;
+const row = await this.#live.inode(ino);
     if (row === undefined) return false;
     if (hasLock(source) && hasLock(row)) return isCopyOf(this.parts, run.snapshot, source, row);
     if ((row.version === 0 && bucket?.live?.versioning === undefined) || row.links > 1) return false;

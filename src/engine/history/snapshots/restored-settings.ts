@@ -16,7 +16,8 @@ import type { Path, RestoreRun } from './restore-run.js';
 
 /** Returns the parts of the lock of `source` that `row` lacks. */
 function missingLock(source: InodeRow, row: InodeRow, nowMs: TrustedMs): LockChange {
-  const [old, present] = [lockOf(source), lockOf(row)];
+  const old = lockOf(source);
+const present = lockOf(row);
   const part = (name: 'legalHold' | 'immutable' | 'appendOnly'): true | undefined => (old[name] && !present[name] ? true : undefined);
   const isComplying = present.retention?.mode === 'compliance' && present.retention.untilMs > nowMs;
   const isLonger = old.retention !== undefined && fileLockedUntilMs(source) > row.lockedUntilMs;

@@ -114,7 +114,8 @@ export class SavedFile {
     let at = start;
     for (const extent of extents) {
       // Extents from different lookups may overlap, and then hold the same bytes.
-      const [from, to] = [Math.max(extent.offset, at), Math.min(extent.offset + extent.bytes, end)];
+      const from = Math.max(extent.offset, at);
+const to = Math.min(extent.offset + extent.bytes, end);
       if (from >= to) continue;
       zeros(pieces, from - at);
       pieces.push(extentPiece(extent, from, to));

@@ -174,7 +174,8 @@ export class SavedState {
     let left: Span[] = [range];
     const found: Extent[] = [];
     for (let id = this.id, examined = 1; ; id++, examined++) {
-      const [first, last] = [left[0], left.at(-1)];
+      const first = left[0];
+const last = left.at(-1);
       if (first === undefined || last === undefined) break;
       if (examined % YIELD_SNAPSHOTS === 0) await this.clock.yield();
       const wanted = { start: first.start, end: last.end };

@@ -110,7 +110,8 @@ function granteeOf({ tag, id }: AclEntry, { gid }: Grants): string | undefined {
  * an entry that `limit` lacks keeps only what `limit` grants to all who might match it.
  */
 export function aclWithin(wanted: Grants, limit: Grants): Acl {
-  const [entries, limits] = [entriesOf(wanted), entriesOf(limit)];
+  const entries = entriesOf(wanted);
+const limits = entriesOf(limit);
   const mask = find(limits, Tag.MASK) ?? 7;
   const allowed = new Map<string, number>();
   for (const entry of limits) {

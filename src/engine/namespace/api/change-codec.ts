@@ -94,13 +94,23 @@ export function putAttributes(to: ByteWriter, attributes: NodeAttributes): void 
 /** The buffers of the result are views into the source. @throws DecodeError */
 export function getAttributes(reader: ByteReader): NodeAttributes {
   const mode = upTo(reader, 0xffff, 'mode');
-  const [uid, gid, rdev] = [upTo(reader, U32_MAX, 'owner'), upTo(reader, U32_MAX, 'group'), upTo(reader, U32_MAX, 'device')];
-  const [size, flags, hasBirth] = [upTo(reader, FILE_BYTES_MAX, 'size'), upTo(reader, CARRIED_FLAGS, 'flags'), getFlag(reader)];
-  const [atime, mtime, ctime, btime] = [getTime(reader), getTime(reader), getTime(reader), hasBirth ? getTime(reader) : undefined];
-  const [lockedUntilMs, version] = [upTo(reader, DATE_MS_MAX, 'retention'), upTo(reader, VERSION_MAX, 'version id')];
-  const [etag, storageClass] = [getName(reader, KiB, 'ETag'), getName(reader, NAME_BYTES_MAX, 'storage class')];
+  const uid = upTo(reader, U32_MAX, 'owner');
+const gid = upTo(reader, U32_MAX, 'group');
+const rdev = upTo(reader, U32_MAX, 'device');
+  const size = upTo(reader, FILE_BYTES_MAX, 'size');
+const flags = upTo(reader, CARRIED_FLAGS, 'flags');
+const hasBirth = getFlag(reader);
+  const atime = getTime(reader);
+const mtime = getTime(reader);
+const ctime = getTime(reader);
+const btime = hasBirth ? getTime(reader) : undefined;
+  const lockedUntilMs = upTo(reader, DATE_MS_MAX, 'retention');
+const version = upTo(reader, VERSION_MAX, 'version id');
+  const etag = getName(reader, KiB, 'ETag');
+const storageClass = getName(reader, NAME_BYTES_MAX, 'storage class');
   const target = getBytes(reader, SYMLINK_BYTES_MAX, 'link target');
-  const [object, parts] = [getBytes(reader, KiB, 'checksum'), getBytes(reader, PARTS_BYTES_MAX, 'list of parts')];
+  const object = getBytes(reader, KiB, 'checksum');
+const parts = getBytes(reader, PARTS_BYTES_MAX, 'list of parts');
   check(FILE_TYPES.includes(fileType(mode)), 'file type');
   check((flags & ~CARRIED_FLAGS) === 0, 'flags');
   check(fileType(mode) === S_IFLNK ? size > 0 && !target.includes(0) : target.length === 0, 'link target');
@@ -140,13 +150,16 @@ function putPlace(to: ByteWriter, place: Place): void {
 function getPlace(reader: ByteReader): Place {
   const kind = PLACE_KINDS[upTo(reader, PLACE_KINDS.length - 1, 'place')];
   if (kind === 'name') {
-    const [parent, name] = [reader.varint(), getName(reader, NAME_BYTES_MAX, 'name')];
+    const parent = reader.varint();
+const name = getName(reader, NAME_BYTES_MAX, 'name');
     check(!['', '.', '..'].includes(name) && !name.includes('/') && !name.includes('\0'), 'name');
     return { kind, parent, name };
   }
   if (kind !== 'version') return { kind: 'top' };
-  const [bucket, key] = [reader.varint(), getName(reader, KEY_BYTES_MAX, 'key')];
-  const [version, order] = [upTo(reader, VERSION_MAX, 'version id'), upTo(reader, VERSION_MAX, 'version id')];
+  const bucket = reader.varint();
+const key = getName(reader, KEY_BYTES_MAX, 'key');
+  const version = upTo(reader, VERSION_MAX, 'version id');
+const order = upTo(reader, VERSION_MAX, 'version id');
   check(key !== '' && isUtf8(Buffer.from(key, 'latin1')), 'key');
   check(order > 0 && (version === 0 || version === order), 'version');
   return { kind, bucket, key, version, order };
@@ -181,7 +194,9 @@ function putShare(to: ByteWriter, { offset, bytes, node, from, inBase }: ShareCh
 }
 
 function getShare(reader: ByteReader, offset: number, bytes: number): ShareChange {
-  const [node, from, form] = [reader.varint(), upTo(reader, FILE_BYTES_MAX - bytes, 'offset'), upTo(reader, 2, 'place')];
+  const node = reader.varint();
+const from = upTo(reader, FILE_BYTES_MAX - bytes, 'offset');
+const form = upTo(reader, 2, 'place');
   if (form === 0) return { kind: 'share', offset, bytes, node, from };
   const names = getName(reader, SHARE_PATH_BYTES_MAX, 'path');
   const path = names === '' ? [] : names.split('/');
@@ -241,7 +256,8 @@ export function getChange(reader: ByteReader, dataBytesMax = CHANGE_DATA_BYTES_M
     case 'link':
       return { kind, id: reader.varint(), place: getLink(reader) };
     case 'marker': {
-      const [place, deleted] = [getPlace(reader), getTime(reader)];
+      const place = getPlace(reader);
+const deleted = getTime(reader);
       if (place.kind !== 'version' || deleted.seconds < 0 || deleted.seconds * 1000 >= DATE_MS_MAX)
         throw new DecodeError('invalid delete marker');
       return { kind, place, deleted };

@@ -58,7 +58,8 @@ export class MissingList implements MissingFiles {
     if (name !== this.#lastName) {
       this.#lastName = name;
       this.count++;
-      if ((this.#bytes += Buffer.byteLength(JSON.stringify(file))) <= LISTED_BYTES_MAX) this.files.push(file);
+      this.#bytes += Buffer.byteLength(JSON.stringify(file));
+if (this.#bytes <= LISTED_BYTES_MAX) this.files.push(file);
       return;
     }
     const last = this.files[this.count - 1];

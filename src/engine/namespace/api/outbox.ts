@@ -8,7 +8,8 @@ import type { EventRow, TargetRow } from '../../../metadata/index/schema/outbox-
 export type { EventRow, TargetRow };
 
 /** The bucket settings that hold the rules, as JSON. */
-export const [NOTIFICATION_SETTING, REPLICATION_SETTING] = ['notification', 'replication'] as const;
+export const NOTIFICATION_SETTING = 'notification';
+export const REPLICATION_SETTING = 'replication';
 
 /**
  * Returns a bucket's settings with the rules of `present` in place of its own. No snapshot or stream holds the targets, and a name may stand

@@ -158,7 +158,8 @@ export class Resumption {
 
   /** Takes each structure change, and returns true if the receiver lacks it. @throws OperatingError ESTALE */
   needs(change: StructureChange): boolean {
-    const { count, hash } = (this.#reached = positionAfter(this.#reached, change));
+    this.#reached = positionAfter(this.#reached, change);
+const { count, hash } = this.#reached;
     if (count === this.from.count && hash !== this.from.hash) this.#refuse();
     return count > this.from.count;
   }

@@ -72,7 +72,8 @@ export class KeptBlobs {
     const { blob } = extent;
     deleteExtentRow(change, content, extent);
     if (blob === GIVEN_UP || blob >= this.#backedUpBelow) return;
-    const [key, stamp] = [keptKey(blob), encodeNumber(this.#stamp)];
+    const key = keptKey(blob);
+const stamp = encodeNumber(this.#stamp);
     const before = await change.get(key);
     if (before?.equals(stamp) === true) return;
     change.put(key, stamp);

@@ -98,7 +98,8 @@ export class Files {
 
   #add(active: ActiveInode, flags: number): OpenFile {
     // O_TRUNC counts as a write in any access mode, because the kernel has checked write permission for it.
-    return this.#put(active, ++this.#lastHandle, opensForWrite(flags) || truncatesOnOpen(flags), appends(flags));
+    this.#lastHandle++;
+return this.#put(active, this.#lastHandle, opensForWrite(flags) || truncatesOnOpen(flags), appends(flags));
   }
 
   #put(active: ActiveInode, handle: Handle, writes: boolean, isAppending: boolean): OpenFile {

@@ -61,7 +61,8 @@ export function withExtents(
   extents: readonly Extent[],
   packer: { noteCopied(ino: Ino, bytes: number): void },
 ): InodeRow {
-  let [bytes, packableBytes] = [0, 0];
+  let bytes = 0;
+let packableBytes = 0;
   for (const extent of extents) {
     putExtent(change, row, extent);
     bytes += extent.bytes;

@@ -78,7 +78,9 @@ export function setState(table: SlotTable, { ino, place }: UnsavedFile, state: U
 }
 
 function readRecord(table: SlotTable, place: number): UnsavedRecord {
-  const [key, cut, size] = [table.get(place, 0), table.get(place, 1), table.get(place, 2)];
+  const key = table.get(place, 0);
+const cut = table.get(place, 1);
+const size = table.get(place, 2);
   const ino = Math.floor(Math.abs(key));
   const state = STATES.find((each) => encodeKey(ino, each) === key);
   return {
@@ -99,7 +101,9 @@ export function unsavedIn(table: SlotTable, written?: SlotTable): UnsavedFile[] 
   const dates = new Map<Ino, DateNote[]>();
   if (written !== undefined)
     for (const place of written.places()) {
-      const [key, second, third] = [written.get(place, 0), written.get(place, 1), written.get(place, 2)];
+      const key = written.get(place, 0);
+const second = written.get(place, 1);
+const third = written.get(place, 2);
       if (key < 0) append(dates, -key, { mtime: { seconds: second, nanoseconds: third }, place });
       else append(ranges, key, { start: second, end: third, place });
     }

@@ -41,7 +41,10 @@ export class Unsaved {
       this.changed(active);
       return;
     }
-    if (lastNote !== NO_PLACE) (writeBuffer.notes ??= []).push(lastNote);
+    if (lastNote !== NO_PLACE) {
+writeBuffer.notes ??= [];
+writeBuffer.notes.push(lastNote);
+}
     writeBuffer.lastNote = place;
   }
 

@@ -254,11 +254,13 @@ export class BlobRewriter {
 }
 
 function* stepsOf(moved: readonly Moved[]): Generator<readonly Moved[]> {
-  let [first, rows] = [0, 0];
+  let first = 0;
+let rows = 0;
   for (const [at, { extents }] of moved.entries()) {
     rows += extents.length;
     if (rows < CHANGE_STEP_ROWS && at < moved.length - 1) continue;
     yield moved.slice(first, at + 1);
-    [first, rows] = [at + 1, 0];
+    first = at + 1;
+rows = 0;
   }
 }

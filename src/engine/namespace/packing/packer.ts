@@ -83,7 +83,9 @@ export class Packer {
       stopped: () => this.#stopped || !options.storage.storesInFull,
       between: () => this.#keepUp(),
     });
-    const [{ tasks }, effect, everyMs] = [options, 'writes', BACKGROUND_INTERVAL_MS] as const;
+    const { tasks } = options;
+const effect = 'writes';
+const everyMs = BACKGROUND_INTERVAL_MS;
     const retry = { firstMs: REPACK_INTERVAL_MS, maxMs: REPACK_BUSY_INTERVAL_MS };
     this.#packing = tasks.add({ name: 'packing', what: 'packing of small files', effect, everyMs, step: (isRetry) => this.#pack(isRetry) });
     this.#repacking = tasks.add({ name: 'repacking', what: 'repacking', effect, retry, step: () => this.repackAll() });

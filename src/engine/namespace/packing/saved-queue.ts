@@ -47,7 +47,9 @@ export class SavedQueue {
       if (extents.length > 0 && isStored && !(await store(extents))) return false;
       if (isStored) await this.#remove(done);
       for (const key of done) this.note(key);
-      [extents, bytes, done] = [[], 0, []];
+      extents = [];
+bytes = 0;
+done = [];
       return true;
     };
     this.#scanned.clear();

@@ -53,18 +53,22 @@ export class DirectRange implements ObjectRange {
 
   /** Starts the reads for the next bytes. Their failures are left to `fill`. */
   async #plan(target: Uint8Array, loads: Promise<void>[]): Promise<void> {
-    const [start, stop] = [this.#at, this.#at + target.length];
+    const start = this.#at;
+const stop = this.#at + target.length;
     if (this.#failure !== undefined) throw this.#failure;
     if (stop > this.end) throw new OperatingError('EINVAL', 'the buffer reaches beyond the range');
     while (this.#at < stop) {
       if (this.#at === this.#reached) await this.#pinMore();
-      const [at, extent] = [this.#at, this.#extents[0]];
+      const at = this.#at;
+const extent = this.#extents[0];
       if (extent === undefined || extent.offset > at) {
-        target.fill(0, at - start, (this.#at = Math.min(extent?.offset ?? this.#reached, stop)) - start);
+        this.#at = Math.min(extent?.offset ?? this.#reached, stop);
+target.fill(0, at - start, this.#at - start);
         continue;
       }
       const extentEnd = extent.offset + extent.bytes;
-      const part = sliceExtent(extent, at, (this.#at = Math.min(extentEnd, stop)));
+      this.#at = Math.min(extentEnd, stop);
+const part = sliceExtent(extent, at, this.#at);
       const into = target.subarray(at - start, this.#at - start);
       if (part.kind === 'inline') into.set(part.data);
       else loads.push(this.#load(part, into));
@@ -76,7 +80,8 @@ export class DirectRange implements ObjectRange {
     try {
       this.#reached = await this.source.pin(this.#extents, this.#at, this.end);
     } catch (thrown) {
-      throw (this.#failure = asOperatingError(thrown));
+      this.#failure = asOperatingError(thrown);
+throw this.#failure;
     }
   }
 

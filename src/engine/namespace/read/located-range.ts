@@ -40,13 +40,15 @@ export class LocatedRange implements PinnedRange {
       this.#keepFrom(this.#last);
       if (at === this.#reached) this.#reached = await this.source.pin(this.#extents, at, this.end);
       const span = await this.#spanAt(at, Math.min(at + bytesMax, this.#reached));
-      [this.#last, this.#at] = [at, at + span.bytes];
+      this.#last = at;
+this.#at = at + span.bytes;
       return span;
     });
   }
 
   async read(offset: number, target: Uint8Array): Promise<void> {
-    const [{ source }, end] = [this, offset + target.length];
+    const { source } = this;
+const end = offset + target.length;
     const pin = async (extents: Extent[]): Promise<number> => {
       if (!Number.isInteger(offset) || offset < this.#kept || end > this.#at) refuse('EINVAL', 'the bytes are not pinned');
       extents.push(...this.#extents.filter((extent) => extent.offset < end && endOf(extent) > offset));

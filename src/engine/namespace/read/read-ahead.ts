@@ -60,7 +60,8 @@ export class ReadAhead {
     let lastBlob = 0;
     for (const extent of next) {
       if (extent.offset < offset) continue;
-      if (++looked > lookMax) return;
+      looked++;
+if (looked > lookMax) return;
       if (extent.kind === 'inline' || !this.isWorthwhile(extent.bytes)) continue;
       if (units.touch(extent)) {
         ahead++;
@@ -86,7 +87,10 @@ export class ReadAhead {
   /** Runs the read of an extent after those that were started before it. */
   async inOrder(storageClass: number, read: () => Promise<void>): Promise<void> {
     let queue = this.#queues.get(storageClass);
-    if (queue === undefined) this.#queues.set(storageClass, (queue = new Semaphore(READ_AHEAD_IN_FLIGHT_MAX)));
+    if (queue === undefined) {
+queue = new Semaphore(READ_AHEAD_IN_FLIGHT_MAX);
+this.#queues.set(storageClass, queue);
+}
     this.#reads++;
     await queue.run(read).finally(() => this.#reads--);
   }

@@ -38,7 +38,8 @@ export class ClockWatch {
 
   async load(): Promise<void> {
     const record = await jsonSetting(this.index, clockKey(), recordSchema);
-    [this.#offsetMs, this.#misdated] = [record && record.day * DAY_MS - this.clock.monotonicMs(), record?.misdated];
+    this.#offsetMs = record && record.day * DAY_MS - this.clock.monotonicMs();
+this.#misdated = record?.misdated;
     this.#read();
   }
 
@@ -93,7 +94,8 @@ export class ClockWatch {
 
   /** Returns the time from which a period counts. What a slow clock has dated must not look old once that clock is corrected. */
   readonly startMs = (datedMs: number): number => {
-    const [{ first = Infinity, last = 0, corrected }, day] = [this.#misdated ?? {}, dayOf(datedMs)];
+    const { first = Infinity, last = 0, corrected } = this.#misdated ?? {};
+const day = dayOf(datedMs);
     if (day < first || day > last + 1) return datedMs;
     return Math.max(datedMs, ((corrected ?? dayOf(this.#read().believedMs)) + 1) * DAY_MS);
   };
@@ -105,15 +107,18 @@ export class ClockWatch {
   }
 
   #read(): { shownMs: number; believedMs: number } {
-    const [elapsedMs, shownMs] = [this.clock.monotonicMs(), toMs(this.clock.now())];
-    const [believedMs, day] = [this.#offsetMs === undefined ? shownMs : Math.floor(this.#offsetMs + elapsedMs), dayOf(shownMs)];
+    const elapsedMs = this.clock.monotonicMs();
+const shownMs = toMs(this.clock.now());
+    const believedMs = this.#offsetMs === undefined ? shownMs : Math.floor(this.#offsetMs + elapsedMs);
+const day = dayOf(shownMs);
     const days = Math.abs(shownMs - believedMs) / DAY_MS;
     if (isGrave(shownMs - believedMs) || (days >= LEAP_DAYS_MIN && elapsedMs - (this.#leapMs ??= elapsedMs) < DOUBT_MS)) {
       const { first = day, last = day } = this.#misdated ?? {};
       if (shownMs < believedMs) this.#misdated = { first: Math.min(first, day), last: Math.max(last, day) };
       return { shownMs, believedMs };
     }
-    [this.#offsetMs, this.#leapMs] = [shownMs - elapsedMs, undefined];
+    this.#offsetMs = shownMs - elapsedMs;
+this.#leapMs = undefined;
     if (this.#misdated !== undefined) this.#misdated.corrected ??= day;
     return { shownMs, believedMs: shownMs };
   }

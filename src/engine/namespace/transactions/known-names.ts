@@ -41,7 +41,8 @@ class Hashes {
 
   add(hash: number): void {
     if (this.has(hash)) return;
-    if (2 * ++this.#count > this.slots.length) {
+    this.#count++;
+if (2 * this.#count > this.slots.length) {
       const before = this.slots;
       this.slots = new Int32Array(Math.max(SLOTS_MIN, before.length * 2));
       for (const known of before) if (known !== 0) this.slots[this.#find(known)] = known;

@@ -196,7 +196,10 @@ export class Locations {
       else tx.delete(endangeredKey(blob));
       const last = (await tx.scan(freeRangeOfBlob(blob, 1, true)))[0];
       let serial = last === undefined ? 0 : parseFreeKey(last.key).serial;
-      for (const left of leftPlaces(before, after, fresh)) tx.put(freeKey(blob, ++serial), encodeLocationRow(encodeLocation(left)));
+      for (const left of leftPlaces(before, after, fresh)) {
+serial++;
+tx.put(freeKey(blob, serial), encodeLocationRow(encodeLocation(left)));
+}
       known = after;
       return true;
     };

@@ -155,16 +155,19 @@ export class MetadataTransaction implements Transaction {
 
   /** Inodes that the transaction creates, moves, grows or removes are charged to these quotas at its end. */
   get quotas(): QuotaChange {
-    return (this.#quotas ??= new QuotaChange(this.#metadataStore.quotas));
+    this.#quotas ??= new QuotaChange(this.#metadataStore.quotas);
+return this.#quotas;
   }
 
   get ownerQuotas(): OwnerQuotaChange {
-    return (this.#ownerQuotas ??= new OwnerQuotaChange(this.#metadataStore.ownerQuotas, this.#metadataStore.recordsWriters));
+    this.#ownerQuotas ??= new OwnerQuotaChange(this.#metadataStore.ownerQuotas, this.#metadataStore.recordsWriters);
+return this.#ownerQuotas;
   }
 
   /** Keeps the rows that tell how much of each blob is in use. */
   get usage(): UsageChange {
-    return (this.#usage ??= new UsageChange(this, this.#metadataStore.locations, this.#metadataStore.blobSizes));
+    this.#usage ??= new UsageChange(this, this.#metadataStore.locations, this.#metadataStore.blobSizes);
+return this.#usage;
   }
 
   /** Undefined unless the transaction has used `usage`. */
@@ -225,7 +228,10 @@ export class MetadataTransaction implements Transaction {
   /** Saves a row as it is committed, if the newest snapshot holds it. */
   save(key: Uint8Array, valueBytes = 0): void {
     const { newestId } = this.snapshots;
-    if (this.snapshots.holds(newestId, key)) (this.#saver ??= new RowSaver(this.snapshots)).add(key, valueBytes);
+    if (this.snapshots.holds(newestId, key)) {
+this.#saver ??= new RowSaver(this.snapshots);
+this.#saver.add(key, valueBytes);
+}
   }
 
   /** Returns true if a snapshot may show this inode, so that its bytes must be saved before they are dropped (I12). */

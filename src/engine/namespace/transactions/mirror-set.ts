@@ -59,8 +59,10 @@ export abstract class ReadOnlyTrees<Row> {
   /** Returns the top of the tree that a directory is, or lies in. */
   around(directory: number): Awaitable<number | undefined> {
     if (this.size === 0) return undefined;
-    const cache = (this.#around ??= new LRUCache({ max: MIRROR_MEMBERS_MAX }));
-    let [at, depth] = [directory, 0];
+    this.#around ??= new LRUCache({ max: MIRROR_MEMBERS_MAX });
+const cache = this.#around;
+    let at = directory;
+let depth = 0;
     let found: number | undefined;
     const climbed = repeat(() => {
       found = this.#rows.has(at) ? at : at === ROOT_INO ? 0 : cache.get(at);

@@ -90,7 +90,8 @@ export class OwnerQuotas {
   /** Returns the error for an addition that certainly does not fit. */
   refusal(owners: readonly OwnerId[], bytes: number, inodes = 0): QuotaError | undefined {
     for (const owner of owners) {
-      const [row, used] = [this.rows.get(owner), this.usage(owner)];
+      const row = this.rows.get(owner);
+const used = this.usage(owner);
       const limit = row && exceededLimit(row, { ...used, bytes: used.bytes + (this.#reservedBytes.get(owner) ?? 0) }, { bytes, inodes });
       if (limit !== undefined) return new QuotaError(ownerTitle(owner), limit);
     }
@@ -157,12 +158,14 @@ export class OwnerQuotaChange {
   }
 
   put(owner: OwnerId, row: OwnerQuotaRow | undefined): void {
-    (this.#rows ??= new Map()).set(owner, row);
+    this.#rows ??= new Map();
+this.#rows.set(owner, row);
   }
 
   /** Works like `QuotaChange.join`. The caller passes the part to `OwnerQuotas.joinPart` at the commit. */
   join(part: InodeRow): void {
-    addTo((this.#joinedBytes ??= new Map<OwnerId, number>()), ownersOf(part), part.allocatedBytes);
+    this.#joinedBytes ??= new Map<OwnerId, number>();
+addTo(this.#joinedBytes, ownersOf(part), part.allocatedBytes);
   }
 
   /** Charges the difference between each inode's old and new row, and writes the quotas. @throws QuotaError */
@@ -195,7 +198,8 @@ export class OwnerQuotaChange {
       return;
     }
     if (change.quotas.enforced) {
-      const [joined, now] = [this.#joinedBytes?.get(owner) ?? 0, committed.usage(owner, row)];
+      const joined = this.#joinedBytes?.get(owner) ?? 0;
+const now = committed.usage(owner, row);
       const limit = limitOfGrowth(row, committed.usage(owner), { ...now, bytes: now.bytes - joined }, joined);
       if (limit !== undefined) throw new QuotaError(ownerTitle(owner), limit);
     }

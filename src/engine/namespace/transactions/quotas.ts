@@ -111,13 +111,15 @@ export class Quotas {
 
   /** Returns the usage that counts against a quota's limits, in all partitions. */
   totalUsage(quota: number, row: Quota | undefined): Usage {
-    const [own, other] = [row === undefined ? NOTHING : usageOf(row), this.elsewhere.get(quota)];
+    const own = row === undefined ? NOTHING : usageOf(row);
+const other = this.elsewhere.get(quota);
     return other === undefined ? own : { bytes: own.bytes + other.bytes, inodes: own.inodes + other.inodes };
   }
 
   /** Returns what may still be added under a quota, less the reserved bytes. It is Infinity if there is no limit. */
   room(quota: number): Usage {
-    let [bytes, inodes] = [Infinity, Infinity];
+    let bytes = Infinity;
+let inodes = Infinity;
     for (const [at, row] of chain(this.#get, quota)) {
       const used = this.totalUsage(at, row);
       if (row.bytesMax !== undefined) bytes = Math.min(bytes, row.bytesMax - used.bytes - (this.#reservedBytes.get(at) ?? 0));
@@ -238,7 +240,8 @@ export class QuotaChange {
    */
   join({ quota, allocatedBytes: bytes }: InodeRow): void {
     this.#add(quota, 1, NOTHING, { inodes: 0, bytes });
-    const joined = (this.#joinedBytes ??= new Map<number, number>());
+    this.#joinedBytes ??= new Map<number, number>();
+const joined = this.#joinedBytes;
     for (const [at] of chain(this.#get, quota)) joined.set(at, (joined.get(at) ?? 0) + bytes);
   }
 

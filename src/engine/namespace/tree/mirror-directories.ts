@@ -15,7 +15,9 @@ export async function descend(
   names: readonly string[],
 ): Promise<{ directory: Ino; depth: number; mirror: Ino | undefined }> {
   const { mirrors } = metadataStore;
-  let [directory, depth, mirror] = [from, 0, await mirrors.around(from)];
+  let directory = from;
+let depth = 0;
+let mirror = await mirrors.around(from);
   for (const name of names) {
     const entry = mirror === undefined ? await metadataStore.dirent(directory, name) : undefined;
     if (entry?.type !== S_IFDIR) break;
@@ -32,7 +34,8 @@ export async function leadsIntoMirror(metadataStore: MetadataStore, from: Ino, n
 
 /** @throws MirrorError if the inode lies in a split bucket */
 export async function checkNotSplit(metadataStore: MetadataStore, ino: Ino): Promise<void> {
-  const [{ splitBuckets }, row] = [metadataStore, await metadataStore.inode(ino)];
+  const { splitBuckets } = metadataStore;
+const row = await metadataStore.inode(ino);
   if (row !== undefined && (await splitBuckets.of(row)) !== undefined) throw splitBuckets.refusal();
 }
 

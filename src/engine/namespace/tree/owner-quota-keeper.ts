@@ -138,7 +138,8 @@ export class OwnerQuotaKeeper {
     change.skipVersioning();
     change.reports?.only();
     for (const object of objects) {
-      const [ino, parent] = [object.ino, await directoryOf(change, object).catch(orElse(0))];
+      const ino = object.ino;
+const parent = await directoryOf(change, object).catch(orElse(0));
       const writer = owners.get(parent) ?? (await this.#bucketOwner(change, parent).catch(orElse('')));
       owners.set(parent, writer);
       const row = counting.has(`user:${writer}`) ? await change.inode(ino) : undefined;

@@ -106,7 +106,8 @@ export class ImportedVersions {
    */
   async remove(bucket: Bucket, listed: ListedVersion, origin: string | undefined): Promise<void> {
     const { changes, keyTree, keyMover } = this.objects;
-    const [key, { version }] = [keyBytes(listed.key), listed];
+    const key = keyBytes(listed.key);
+const { version } = listed;
     const precondition = (now: VersionState | undefined): void => {
       if (!isSameState(now && { ...now, version }, listed.isMarker ? undefined : listed))
         throw new ObjectError('ObjectChanged', 'a client has changed the key in this pool meanwhile');

@@ -128,7 +128,8 @@ export class Locker {
       if (parent === undefined || after === undefined) break;
       const [next] = await metadataStore.index.scan(orderRange(parent, after, 1));
       if (next === undefined) continue;
-      const [{ cookie }, { ino, type }] = [parseOrderKey(next.key), decodeOrder(next.value)];
+      const { cookie } = parseOrderKey(next.key);
+const { ino, type } = decodeOrder(next.value);
       targets.push({ ino, place: { parent, cookie } });
       cursor.push([parent, cookie]);
       if (type !== S_IFDIR) continue;

@@ -32,7 +32,10 @@ export class NameSearch {
     ])
       for await (const rows of pages(this.index, range, this.clock)) {
         const found = rows.find(({ value }) => decodeOrder(value).ino === row.ino);
-        if (found !== undefined) return (this.#last = parseOrderKey(found.key));
+        if (found !== undefined) {
+this.#last = parseOrderKey(found.key);
+return this.#last;
+}
       }
     return undefined;
   }

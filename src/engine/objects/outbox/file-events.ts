@@ -49,7 +49,8 @@ async function renamedIn({ metadataStore, before, bucketAt }: Options, { change 
   for (const { parent, name, row: entry } of change.names.values()) {
     const was = await metadataStore.dirent(parent, name);
     if (was?.ino === entry?.ino) continue;
-    const [old, row] = [was && (await change.before(was.ino)), entry && (await change.inode(entry.ino))];
+    const old = was && (await change.before(was.ino));
+const row = entry && (await change.inode(entry.ino));
     const from = mayHaveKeys(old) ? await placeOf(before, bucketAt, parent, name) : undefined;
     const to = mayHaveKeys(row) ? await placeOf(change, bucketAt, parent, name) : undefined;
     names.push({ parent, name, old, row, from, to });
@@ -97,6 +98,7 @@ async function attributesChanged({ before, bucketAt }: Options, emitter: Emitter
   if (place === undefined || key === undefined) return;
   const raise = (name: EventName): Promise<void> => emitter.raise({ name, bucket: place.bucket, key, version: row.version, row });
   if (isRelocked) await raise('ObjectRetention:Put');
-  const [oldTags, tags] = [(await readMetadata(before, old)).get('tags'), (await readMetadata(emitter.change, row)).get('tags')];
+  const oldTags = (await readMetadata(before, old)).get('tags');
+const tags = (await readMetadata(emitter.change, row)).get('tags');
   if (oldTags !== tags) await raise(tags === undefined ? 'ObjectTagging:Delete' : 'ObjectTagging:Put');
 }

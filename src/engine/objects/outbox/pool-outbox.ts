@@ -124,7 +124,8 @@ export class PoolOutbox implements Outbox {
     const { changes, buckets } = objects();
     return buckets.change(given, async (change) => {
       const bucket = changes.checkBucket(given);
-      const [wanted, queues] = [edit(rulesOf(bucket)), new QueueChange(this.#queues, change)];
+      const wanted = edit(rulesOf(bucket));
+const queues = new QueueChange(this.#queues, change);
       const find = (name: string): TargetRow | undefined => queues.get(name)?.target;
       const notification = wanted.notification && checkedNotification(bucket, wanted.notification, find);
       const replication = wanted.replication && checkedReplication(bucket, wanted.replication, find, metadataStore.buckets.values());

@@ -39,7 +39,8 @@ export class Queues {
 }
 
 async function endsOf(index: Pick<MetadataTransaction, 'scan'>, name: string): Promise<Pick<Queue, 'first' | 'next'>> {
-  const [[oldest], [newest]] = [await index.scan(queuedRange(name, 1)), await index.scan(queuedRange(name, 1, true))];
+  const [oldest] = await index.scan(queuedRange(name, 1));
+const [newest] = await index.scan(queuedRange(name, 1, true));
   return oldest && newest
     ? { first: parseQueuedKey(oldest.key).number, next: parseQueuedKey(newest.key).number + 1 }
     : { first: 0, next: 0 };

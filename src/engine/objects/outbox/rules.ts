@@ -47,7 +47,10 @@ function checked<Rule extends NotificationRule | ReplicationRule>(
   let number = 0;
   return rules.map((rule) => {
     let { id } = rule;
-    while (id === '') if (!ids.has(`rule-${++number}`)) id = `rule-${number}`;
+    while (id === '') {
+number++;
+if (!ids.has(`rule-${number}`)) id = `rule-${number}`;
+}
     return { ...rule, id };
   });
 }

@@ -121,7 +121,8 @@ export class TargetQueues {
 
   /** Runs `copy` unless the key belongs to another partition. The key cannot move meanwhile, so its copies arrive in order. */
   async whileOwned({ directory }: Bucket, text: string, copy: () => Promise<void>): Promise<void> {
-    const [{ splitBuckets }, use] = [this.#options.metadataStore, { directory, key: toBytes(text) }];
+    const { splitBuckets } = this.#options.metadataStore;
+const use = { directory, key: toBytes(text) };
     while (splitBuckets.isFrozen(directory, spanOfKey(use.key), 'copy')) await this.#options.clock.sleep(FROZEN_POLL_MS);
     if (!splitBuckets.owns(directory, use.key)) return;
     splitBuckets.copying.add(use);
@@ -153,7 +154,8 @@ export class TargetQueues {
     target: string,
     update: (old: CopyState | undefined) => CopyState | undefined,
   ): Promise<boolean> {
-    const [{ change }, key] = [queues, toBytes(text)];
+    const { change } = queues;
+const key = toBytes(text);
     const rowKey = replicationKey(bucket.directory, key, version);
     const exists =
       version === REMOVAL ||

@@ -104,7 +104,8 @@ export class Walks {
     // If the directory cannot be placed, its keys may be in any bucket.
     const buckets = damaged > 0 ? [...metadataStore.buckets.values()] : [place?.bucket, this.#origin(walk)?.bucket];
     const files = walk.files && new Set(walk.files);
-    let [raised, visited] = [0, 0];
+    let raised = 0;
+let visited = 0;
     let next: string | undefined;
     for await (const { key, row } of new KeyWalker(metadataStore, clock, walk.directory, false, skip).paths(walk.next, pastPrefix(''))) {
       next = key;
@@ -157,7 +158,8 @@ export class Walks {
     const passed: InodeRow[] = [];
     for (let row = this.#movesOf.size === 0 ? undefined : await before.inode(parent); row; row = await before.inode(row.parent)) {
       for (const serial of this.#movesOf.get(row.ino) ?? []) {
-        const [walk, names] = [this.#bySerial.get(serial), [name]];
+        const walk = this.#bySerial.get(serial);
+const names = [name];
         for (const each of passed) names.unshift((await nameIn(before, each)) ?? '');
         if (walk !== undefined) found.push({ walk, names });
       }

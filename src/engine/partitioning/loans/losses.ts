@@ -72,9 +72,10 @@ export class Losses {
       const lenders = await lendersOf(parts.metadataStore.index);
       return Math.max(0, ...(await Promise.all(lenders.map(async (lender) => link.call(lender, 'lacking', link.peers.partition)))));
     };
-    return (this.#asking ??= ask()
+    this.#asking ??= ask()
       .catch(ignoreFailure)
-      .finally(() => (this.#asking = undefined)));
+      .finally(() => (this.#asking = undefined));
+return this.#asking;
   }
 
   /** See `LoanService.lacking`. */

@@ -129,7 +129,9 @@ export class PoolLoans implements Loans {
   }
 
   async borrow(from: number, blobs: readonly BlobId[]): Promise<Borrowed> {
-    const [local, lenders, ids] = [new Map<BlobId, BlobId>(), new Set<number>(), [...new Set(blobs)]];
+    const local = new Map<BlobId, BlobId>();
+const lenders = new Set<number>();
+const ids = [...new Set(blobs)];
     if (ids.length === 0) return { local, lenders, close: () => Promise.resolve() };
     const { partition } = this.#link.peers;
     this.parts.checkWritable();

@@ -40,7 +40,8 @@ export class BucketCopies {
 
   /** Runs `start`, which begins a move, once no mount can write to the bucket. @throws OperatingError if its keys cannot leave */
   async release<T>(bucket: Bucket, layout: Layout, start: () => Promise<T>): Promise<T> {
-    const [{ splitBuckets }, top] = [this.parts.metadataStore, bucket.directory];
+    const { splitBuckets } = this.parts.metadataStore;
+const top = bucket.directory;
     const setStarting = (is: boolean): void => {
       splitBuckets.starting[is ? 'add' : 'delete'](top);
       if (this.parts.metadataStore.buckets.has(top)) splitBuckets.setLayout(top, splitBuckets.layoutOf(top) ?? layout, this.partition);
@@ -81,7 +82,8 @@ export class BucketCopies {
   }
 
   async #checkRoom(change: MetadataTransaction, name: string): Promise<void> {
-    const [{ metadataStore, objects }, { partition }] = [this.parts, this];
+    const { metadataStore, objects } = this.parts;
+const { partition } = this;
     if (metadataStore.buckets.size >= BUCKETS_MAX) refuse('ENOSPC', `partition ${partition} has ${BUCKETS_MAX} buckets already`);
     if (metadataStore.buckets.has(ROOT_INO) || metadataStore.isReadOnlyTree(ROOT_INO))
       refuse('EINVAL', `the root directory of partition ${partition} is a bucket or a mirror`);
@@ -92,7 +94,8 @@ export class BucketCopies {
 
   /** The directory is private until the first keys bring its attributes. */
   async create({ bucket }: SharedBucket, layout: Layout): Promise<Bucket> {
-    const [{ objects, metadataStore }, { partition }] = [this.parts, this];
+    const { objects, metadataStore } = this.parts;
+const { partition } = this;
     await objects.changes.first('bucket-ranges', async () => undefined);
     await objects.buckets.gainFeatures(bucket);
     return objects.changes.first('s3', async (change, now) => {
@@ -142,9 +145,11 @@ export class BucketCopies {
    * the keys that it excludes were not sent by this index.
    */
   async #keepUnsentKeys(name: string, recovery: number): Promise<void> {
-    const [{ objects, metadataStore, snapshots }, { partition }] = [this.parts, this];
+    const { objects, metadataStore, snapshots } = this.parts;
+const { partition } = this;
     const directory = objects.buckets.get(name)?.directory ?? 0;
-    const [layout, key] = [metadataStore.splitBuckets.layoutOf(directory), layoutKey(directory)];
+    const layout = metadataStore.splitBuckets.layoutOf(directory);
+const key = layoutKey(directory);
     const value = await metadataStore.index.get(key);
     if (layout === undefined || (value !== undefined && decodeLayoutRow({ key, value }).recovery === recovery)) return;
     const firsts = await Promise.all(gapsOf(layout, partition).map((gap) => new SpanRows(this.parts, directory, gap).files().next()));
@@ -159,7 +164,8 @@ export class BucketCopies {
 
   /** Writes the layout that is in memory to the index, unless it is there. */
   async saveLayout(name: string): Promise<void> {
-    const [{ objects, metadataStore }, { partition }] = [this.parts, this];
+    const { objects, metadataStore } = this.parts;
+const { partition } = this;
     if (!metadataStore.features.has('bucket-ranges')) await objects.changes.first('bucket-ranges', async () => undefined);
     const recovery = await restoredEpoch(metadataStore.index);
     await this.#keepUnsentKeys(name, recovery);

@@ -19,7 +19,8 @@ export interface MovedDraft {
 
 /** Keeps the draft's blobs while `send` runs. @throws OperatingError EAGAIN if its extents do not fit in one message */
 export async function sendDraft<T>(parts: RangeParts, draft: Draft, send: (moved: MovedDraft) => Promise<T>): Promise<T> {
-  const [content, reader] = [await sealed(draft), new ExtentReader(parts)];
+  const content = await sealed(draft);
+const reader = new ExtentReader(parts);
   const { row, tail } = content.contents();
   const extents: Extent[] = [];
   let bytes = 0;
@@ -58,7 +59,8 @@ export async function receiveDraft<T>(
 /** Returns a draft that shares the data of an object in a snapshot. @throws OperatingError EAGAIN if a blob has just been repacked */
 export async function draftOf(parts: RangeParts, { extents, size, storageClass }: SavedObject): Promise<Draft> {
   const all = await extents();
-  const [held, draft] = [await new ExtentReader(parts).hold(all), new ContentDraft(parts.objects.contentOptions, undefined)];
+  const held = await new ExtentReader(parts).hold(all);
+const draft = new ContentDraft(parts.objects.contentOptions, undefined);
   Object.assign(draft, { storageClass, chosenClass: storageClass === 0 ? undefined : storageClass });
   try {
     await draft.fillWith(all, size);

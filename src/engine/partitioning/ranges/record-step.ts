@@ -81,7 +81,10 @@ export class RecordStep {
   async end(): Promise<Cursor> {
     const { change, cursor } = this;
     this.#queues.finish();
-    if ((await change.inode(cursor.ino))?.links === 0) change.put(orphanKey((cursor.orphan = cursor.ino)), encodeNumber(this.parts.epoch));
+    if ((await change.inode(cursor.ino))?.links === 0) {
+cursor.orphan = cursor.ino;
+change.put(orphanKey(cursor.orphan), encodeNumber(this.parts.epoch));
+}
     return cursor;
   }
 
@@ -136,7 +139,8 @@ export class RecordStep {
 
   async #directory(record: RecordOf<'directory'>): Promise<void> {
     const { change, parts } = this;
-    const ino = (this.cursor.ino = (await this.#directoryAt(record)) ?? 0);
+    const ino = (await this.#directoryAt(record)) ?? 0;
+this.cursor.ino = ino;
     if (ino === 0) return;
     const row = await this.#described(await this.#current(), record.inode);
     if ((row.flags & INODE_HAS_XATTRS) !== 0)
@@ -168,14 +172,16 @@ export class RecordStep {
 
   /** Returns the complete file, to which the caller must give a link. */
   async #take(inode: MovedInode): Promise<InodeRow> {
-    const [{ cursor }, row] = [this, await this.#current()];
+    const { cursor } = this;
+const row = await this.#current();
     if (cursor.orphan !== 0) this.change.delete(orphanKey(cursor.orphan));
     cursor.ino = cursor.orphan = 0;
     return this.#described(row, inode);
   }
 
   async #name({ path, inode, linked }: RecordOf<'name'>): Promise<void> {
-    const [names, file] = [path.split('/'), await this.#take(inode)];
+    const names = path.split('/');
+const file = await this.#take(inode);
     const place = await this.#placeOf(names, inode);
     const row = linked === undefined || this.move.bucket.versioning !== undefined ? file : await this.#shared(file, linked);
     const entry = await this.change.dirent(place.parent, place.name);
@@ -199,14 +205,16 @@ export class RecordStep {
   }
 
   async #hide(inode: MovedInode, key: string, parent: Ino): Promise<Ino> {
-    const [{ change }, row] = [this, await this.#take(inode)];
+    const { change } = this;
+const row = await this.#take(inode);
     const quota = change.quotas.effective(await quotaOfKey(change, this.#top, key));
     change.putInode(changedInode(row, { links: 1, parent, quota, flags: row.flags | INODE_HIDDEN }));
     return row.ino;
   }
 
   async #version({ row, inode }: RecordOf<'version'>): Promise<void> {
-    const [{ change }, top] = [this, this.#top];
+    const { change } = this;
+const top = this.#top;
     if (this.move.bucket.versioning === undefined) refuse('EINVAL', 'the keys have older versions, so the bucket needs versioning');
     const { parents } = await walk(change, top, pathOf(top, row.key) ?? escapedPathOf(row.key));
     const ino = inode === undefined ? 0 : await this.#hide(inode, row.key, parents.at(-1) ?? top);

@@ -88,7 +88,8 @@ export class SpanReader {
   }
 
   async *batches(): AsyncGenerator<MovedRecord[], void, undefined> {
-    let [batch, bytes] = [[] as MovedRecord[], 0];
+    let batch: MovedRecord[] = [];
+let bytes = 0;
     const tables: Record<TablesWith<'moved', 'key'>, Records> = {
       dirent: this.#tree(),
       version: this.#versions(),
@@ -99,7 +100,8 @@ export class SpanReader {
       for await (const record of records) {
         if (batch.length >= MOVE_BATCH_RECORDS || bytes >= MOVE_BATCH_BYTES) {
           yield batch;
-          [batch, bytes] = [[], 0];
+          batch = [];
+bytes = 0;
         }
         bytes += bytesOf(record);
         if (batch.push(record) % CHANGE_STEP_ROWS === 0) await this.parts.clock.yield();

@@ -94,11 +94,16 @@ export class SpanRows {
 
   /** Counts the versions in the span, and returns a key that about half of them precede. There is none with fewer than two keys. */
   async middle(): Promise<{ count: number; key: string | undefined }> {
-    let [samples, stride, count] = [[] as string[], 1, 0];
+    let samples: string[] = [];
+let stride = 1;
+let count = 0;
     for (const items of [this.#walker.paths(this.span.start, this.span.end), this.escaped(), this.versions()])
       for await (const { key } of items) {
         if (count++ % stride === 0) samples.push(key);
-        if (samples.length > MIDDLE_SAMPLES) [samples, stride] = [samples.filter((_, at) => at % 2 === 0), 2 * stride];
+        if (samples.length > MIDDLE_SAMPLES) {
+samples = samples.filter((_, at) => at % 2 === 0);
+stride = 2 * stride;
+}
       }
     samples.sort();
     return { count, key: samples.slice(samples.length >> 1).find((key) => key !== samples[0]) };

@@ -55,7 +55,8 @@ export interface Awaiting {
 
 /** @param enough ends the count early when it returns true */
 export async function countAwaiting(metadataStore: MetadataStore, clock: Clock, enough: (files: number) => boolean): Promise<Awaiting> {
-  let [files, bytes] = [0, 0];
+  let files = 0;
+let bytes = 0;
   for await (const rows of decoded(metadataStore, clock, TABLES.conversion, decodeConversion)) {
     for (const row of rows) {
       files += Number(row.bytes > 0);

@@ -184,7 +184,8 @@ export class WalkStep {
     const isLarge = cut !== undefined && rows.every(({ key }) => inodeOfExtent(key, cursor) === cut);
     const wrongBytes = new Map<number, number>(isLarge ? [[cut, 1]] : []);
     for (const { ino, extent } of rows.flatMap((row) => blobUserOf(metadataStore, row) ?? [])) {
-      const [row, location] = [await this.#inode(ino), await locationOf(metadataStore, extent.blob)];
+      const row = await this.#inode(ino);
+const location = await locationOf(metadataStore, extent.blob);
       if (location !== undefined && !change.classes.matches(location, row !== undefined && row.links > 0 ? classOf(row) : undefined))
         wrongBytes.set(ino, (wrongBytes.get(ino) ?? 0) + extent.bytes);
     }

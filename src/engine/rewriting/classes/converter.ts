@@ -149,8 +149,10 @@ class Pass {
   }
 
   async #convertBatch(): Promise<void> {
-    const [batch, files] = [this.#batch, this.#files];
-    [this.#batch, this.#files] = [new BlobBatch(this.options), []];
+    const batch = this.#batch;
+const files = this.#files;
+    this.#batch = new BlobBatch(this.options);
+this.#files = [];
     for (const [blob, users] of await batch.users(this.control.pause)) await this.#convertBlob(blob, users);
     for (const storageClass of [...this.#packs.keys()]) await this.#storePack(storageClass);
     for (let at = 0; at < files.length; at += CHANGE_STEP_ROWS) await this.#dequeue(files.slice(at, at + CHANGE_STEP_ROWS));

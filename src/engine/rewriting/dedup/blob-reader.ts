@@ -32,7 +32,8 @@ export class BlobReader {
   /** Yields the blobs that still exist, oldest first, which is about their order on the disks. */
   async *each(batch: ReadonlyMap<BlobId, readonly BlobUser[]>): AsyncGenerator<ReadBlob, void, undefined> {
     const { windows } = this.parts;
-    let [buffer, other] = [windows.take(), windows.take()];
+    let buffer = windows.take();
+let other = windows.take();
     let ahead: Promise<ReadBlob | undefined> | undefined;
     try {
       for (const next of [...[...batch].sort(([a], [b]) => a - b), undefined]) {

@@ -39,7 +39,8 @@ export class Chunker {
    */
   async partsOf(users: readonly EligibleUser[], data: Buffer, storageClass: number): Promise<ChunkPart[]> {
     const found: ChunkPart[] = [];
-    let [blobOffset, steps] = [0, 0];
+    let blobOffset = 0;
+let steps = 0;
     for (const { user, endsFile } of users) {
       const { extent } = user;
       const extentEnd = extent.blobOffset + extent.bytes;
@@ -57,7 +58,8 @@ export class Chunker {
         else if (await this.#liesBetweenHoles(user))
           found.push({ key: chunkHashKey(storageClass, checksum(own)), start: 0, end: bytes, blob: extent.blob, blobOffset });
         blobOffset += bytes;
-        if (++steps % CHANGE_STEP_ROWS === 0) await this.parts.clock.yield();
+        steps++;
+if (steps % CHANGE_STEP_ROWS === 0) await this.parts.clock.yield();
       }
     }
     return found;

@@ -8,7 +8,8 @@ export function copiesIn(copies: readonly Copy[], span: Span, origin = span.star
   const found: Copy[] = [];
   const shift = origin - span.start;
   for (let at = firstEndingAfter(copies, span.start), copy = copies[at]; copy !== undefined && copy.start < span.end; copy = copies[++at]) {
-    const [start, end] = [Math.max(copy.start, span.start) + shift, Math.min(copy.end, span.end) + shift];
+    const start = Math.max(copy.start, span.start) + shift;
+const end = Math.min(copy.end, span.end) + shift;
     const blobOffset = copy.blobOffset + start - shift - copy.start;
     const last = found.at(-1);
     if (last?.blob === copy.blob && last.end === start && storedSpan(last).end === blobOffset) found[found.length - 1] = { ...last, end };

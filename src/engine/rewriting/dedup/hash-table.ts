@@ -65,7 +65,8 @@ export class HashTable {
   async sweep(pause: () => Promise<void>): Promise<void> {
     const { index } = this.parts.metadataStore;
     const ofMark = ({ key }: Row): BlobId[] => [this.#decoded(parseBlobKey, key) ?? []].flat();
-    let [all, gone] = [0, 0];
+    let all = 0;
+let gone = 0;
     for await (const rows of pages(index, tableRange(TABLES.examined, CHANGE_STEP_ROWS), { yield: pause })) {
       all += rows.length;
       for (const row of rows) if (await this.#areGone(ofMark(row))) gone++;

@@ -111,12 +111,16 @@ export class Pass {
 
   /** Reports the size of the blobs that are due, and returns the lowest id among them. */
   async #plan(blobs: AsyncIterable<BlobId>): Promise<BlobId> {
-    let [first, bytes] = [Infinity, 0];
+    let first = Infinity;
+let bytes = 0;
     for await (const blob of blobs) {
       const location = await this.#due(blob);
       if (location === undefined) continue;
       const obstacle = await this.#obstacleOf(location);
-      if (obstacle === undefined) [first, bytes] = [Math.min(first, blob), bytes + contentBytesOf(location)];
+      if (obstacle === undefined) {
+first = Math.min(first, blob);
+bytes = bytes + contentBytesOf(location);
+}
       // The first scan has counted what the second one must leave.
       else if (!this.#hasReopened) this.#leave(location, obstacle);
     }

@@ -41,7 +41,8 @@ export class PoolDedup {
     const { metadataStore, clock } = this.parts;
     const { contentBytes } = this;
     await this.#table.sweep(pause);
-    let [workMs, sinceMs] = [0, clock.monotonicMs()];
+    let workMs = 0;
+let sinceMs = clock.monotonicMs();
     const savedBytes = await countSavedBytes(metadataStore, async () => {
       workMs += clock.monotonicMs() - sinceMs;
       await pause();

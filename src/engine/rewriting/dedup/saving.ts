@@ -41,7 +41,8 @@ export async function countSavedBytes(metadataStore: MetadataStore, pause: () =>
       const seen = counted.get(blob) ?? { references: await referencesTo(metadataStore, blob), extents: 0, bytes: 0 };
       counted.set(blob, seen);
       seen.bytes += bytes;
-      if (++seen.extents >= seen.references) await settle(blob, seen);
+      seen.extents++;
+if (seen.extents >= seen.references) await settle(blob, seen);
     }
     if (counted.size >= DEDUP_COUNTED_BLOBS_MAX) await settleAll();
   }

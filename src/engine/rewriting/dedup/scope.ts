@@ -28,7 +28,8 @@ export class Scope {
 
   /** The tree is walked because the row of a file with several names leads to only one of them. */
   async limitTo(directory: number, pause: () => Promise<void>): Promise<void> {
-    const named = (this.#named ??= new IdSet());
+    this.#named ??= new IdSet();
+const named = this.#named;
     named.add(directory);
     for await (const rows of pages(this.metadataStore.index, direntRange(directory, CHANGE_STEP_ROWS))) {
       await pause();

@@ -98,7 +98,8 @@ export class Archives {
         const page = await this.paths.list(folder.path, { prefix: '', after, limit: STEP_ENTRIES }, snapshot);
         for (const { type, details, ...entry } of page.entries) {
           if (type !== S_IFDIR && type !== S_IFREG && type !== S_IFLNK) continue;
-          const [path, name] = [[...folder.path, entry.name], memberName(folder.name, entry.name)];
+          const path = [...folder.path, entry.name];
+const name = memberName(folder.name, entry.name);
           if (details === undefined) refuse('EIO', `${shownPath(path)} is damaged`);
           if (details.hasCustomerKey) refuse('ENOKEY', `${shownPath(path)} is encrypted with a key that only its S3 client has`);
           if (Buffer.byteLength(name) > PATH_BYTES_MAX) refuse('ENAMETOOLONG', 'the folder has a path that is too long for an archive');

@@ -94,9 +94,12 @@ export class FileRoutes {
 
   async #version(call: Call): Promise<Answer> {
     const { objects } = this.#namespace;
-    const [name, key, id] = [required(call, 'bucket'), required(call, 'key'), required(call, 'id')];
+    const name = required(call, 'bucket');
+const key = required(call, 'key');
+const id = required(call, 'id');
     call.audit('file-download', { bucket: name, key, id });
-    const [bucket, version] = [objects.buckets.get(name), parseVersionId(id)];
+    const bucket = objects.buckets.get(name);
+const version = parseVersionId(id);
     const reader = bucket === undefined || version === undefined || key === '' ? undefined : await objects.open(bucket, key, version);
     if (reader === undefined) refuse('ENOENT', 'there is no such version, or it is a delete marker');
     const { size, customerKey } = reader.info;
@@ -135,7 +138,8 @@ export class FileRoutes {
   }
 
   #rename(call: Call): Promise<void> {
-    const [path, to] = [pathOf(call), pathOf(call, 'to')];
+    const path = pathOf(call);
+const to = pathOf(call, 'to');
     call.audit('file-rename', { path: shownPath(path), to: shownPath(to) });
     return this.#namespace.paths.rename(path, count(call, 'ino'), to);
   }

@@ -168,7 +168,8 @@ export class OutdatedCaches {
     // The caller is in the middle of a commit.
     await Promise.resolve();
     while (!this.#filling.isEmpty) {
-      const round = (this.#sending = this.#filling);
+      const round = this.#filling;
+this.#sending = round;
       this.#filling = new Round(round.area === 0 ? 1 : 0);
       await this.#sendUntilTaken(round);
       this.#options.records.clear(round.area);

@@ -73,7 +73,8 @@ export class Retrieval {
     });
     const cancel = limitWait(this.#clock, ANSWER_LIMIT_MS, () => this.#answer(undefined));
     try {
-      return (await this.#send(encodeRetrieve(++this.#number, ino, offset, bytes))) === 0 ? await answered : undefined;
+      this.#number++;
+return (await this.#send(encodeRetrieve(this.#number, ino, offset, bytes))) === 0 ? await answered : undefined;
     } finally {
       cancel();
     }

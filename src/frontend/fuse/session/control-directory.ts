@@ -98,7 +98,8 @@ export class ControlDirectory {
     if ((flags & ACCESS_MODE) !== 0 || (flags & O_TRUNC) !== 0) refuse('EACCES', 'the files in /.ostraka are read-only');
     if (this.#open.size >= CONTROL_HANDLES_MAX) refuse('EMFILE', `${CONTROL_HANDLES_MAX} files in /.ostraka are already open`);
     const content = Buffer.from(await this.#file(ino).content());
-    this.#open.set(++this.#lastHandle, content);
+    this.#lastHandle++;
+this.#open.set(this.#lastHandle, content);
     return this.#lastHandle;
   }
 

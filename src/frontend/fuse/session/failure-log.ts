@@ -9,7 +9,8 @@ const LOG_INTERVAL_MS = 1000;
 export type FailureLog = (operation: string, thrown: unknown, fields: Readonly<Record<string, number>>) => void;
 
 export function failureLog(clock: Clock, log: Log): FailureLog {
-  let [loggedMs, notLogged] = [-LOG_INTERVAL_MS, 0];
+  let loggedMs = -LOG_INTERVAL_MS;
+let notLogged = 0;
   return (operation, thrown, fields) => {
     const nowMs = clock.monotonicMs();
     if (nowMs - loggedMs < LOG_INTERVAL_MS && !isBug(thrown)) {
@@ -18,6 +19,7 @@ export function failureLog(clock: Clock, log: Log): FailureLog {
     }
     const reason = thrown instanceof Error ? (thrown.stack ?? thrown.message) : String(thrown);
     log('error', `${operation} failed`, { ...fields, reason, notLogged });
-    [loggedMs, notLogged] = [nowMs, 0];
+    loggedMs = nowMs;
+notLogged = 0;
   };
 }

@@ -15,7 +15,10 @@ export class RequestMeters {
 
   done(opcode: number, milliseconds: number, failed: boolean): void {
     let meter = this.#meters.get(opcode);
-    if (meter === undefined) this.#meters.set(opcode, (meter = new OperationMeter()));
+    if (meter === undefined) {
+meter = new OperationMeter();
+this.#meters.set(opcode, meter);
+}
     meter.done(milliseconds, failed);
   }
 

@@ -85,7 +85,10 @@ export class SnapshotDirectory {
     if (snapshot === undefined || (handle !== undefined && handle !== CONTROL_INO + snapshot.id))
       refuse('ESTALE', 'the snapshot was deleted');
     let tree = this.#trees.get(snapshot.id);
-    if (tree === undefined) this.#trees.set(snapshot.id, (tree = store.tree(snapshot)));
+    if (tree === undefined) {
+tree = store.tree(snapshot);
+this.#trees.set(snapshot.id, tree);
+}
     return { snapshot, tree, ino: ino % SLOT_INODES };
   }
 

@@ -75,7 +75,8 @@ function named(flags: number, flags2: number): InitFlagName[] {
 
 /** The inverse of `named`. */
 function words(names: readonly InitFlagName[]): { flags: number; flags2: number } {
-  let [flags, flags2] = [0, 0];
+  let flags = 0;
+let flags2 = 0;
   for (const name of names) {
     const bit = InitFlag[name];
     if (bit < 32) flags |= 1 << bit;
@@ -86,7 +87,8 @@ function words(names: readonly InitFlagName[]): { flags: number; flags2: number 
 
 /** Encodes the outcome as six numbers: our minor version, the kernel's, two words of accepted flags and two of declined flags. */
 export function wordsOf({ minor, kernelMinor, names, left }: Negotiated): number[] {
-  const [taken, others] = [words(names), words(left)];
+  const taken = words(names);
+const others = words(left);
   return [minor, kernelMinor, taken.flags, taken.flags2, others.flags, others.flags2];
 }
 

@@ -54,7 +54,8 @@ export class Request implements Caller {
     this.uid = getU32(memory, start + 24);
     this.gid = getU32(memory, start + 28);
     this.pid = getU32(memory, start + 32);
-    const extensionBytes = (this.extensionBytes = (getU32(memory, start + 36) & 0xffff) * 8);
+    const extensionBytes = (getU32(memory, start + 36) & 0xffff) * 8;
+this.extensionBytes = extensionBytes;
     this.bodyBytes = length - IN_HEADER_BYTES - extensionBytes;
     if (this.bodyBytes < 0) throw new DecodeError(`request of ${length} bytes with ${extensionBytes} of extensions`);
     this.#memory = memory;

@@ -72,7 +72,10 @@ export class BucketRuleCache {
 
   of(bucket: Bucket): BucketRules {
     let rules = this.#rules.get(bucket);
-    if (rules === undefined) this.#rules.set(bucket, (rules = this.#read(bucket)));
+    if (rules === undefined) {
+rules = this.#read(bucket);
+this.#rules.set(bucket, rules);
+}
     return rules;
   }
 

@@ -54,14 +54,20 @@ export class IdentityPolicies {
     if (this.#revision !== accounts.revision) this.#attached.clear();
     this.#revision = accounts.revision;
     let policies = this.#attached.get(holder);
-    if (policies === undefined) this.#attached.set(holder, (policies = this.#collect(holder)));
+    if (policies === undefined) {
+policies = this.#collect(holder);
+this.#attached.set(holder, policies);
+}
     return policies;
   }
 
   /** Returns undefined if the text cannot be parsed. */
   ofSession(text: string): Policy | undefined {
     let policy = this.#sessions.get(text);
-    if (policy === undefined) this.#sessions.set(text, (policy = parsed(text)));
+    if (policy === undefined) {
+policy = parsed(text);
+this.#sessions.set(text, policy);
+}
     return policy;
   }
 

@@ -178,18 +178,21 @@ export class AskedRequest implements Question {
   }
 
   #keptValue(key: ConditionKey): Value {
-    const values = (this.#values ??= new Map<ConditionKey, Value>());
+    this.#values ??= new Map<ConditionKey, Value>();
+const values = this.#values;
     if (!values.has(key)) values.set(key, READERS[key](this, ''));
     return values.get(key);
   }
 
   requestTags(): ReadonlyMap<string, string> {
-    return (this.#requestTags ??= new Map(decodeTags(this.writtenBytes('x-amz-tagging') ?? '')));
+    this.#requestTags ??= new Map(decodeTags(this.writtenBytes('x-amz-tagging') ?? ''));
+return this.#requestTags;
   }
 
   existingTags(): ReadonlyMap<string, string> {
     const object = seesExistingTags(this.action) ? this.object() : undefined;
-    return (this.#existingTags ??= new Map(object && objectTags(object.metadata)));
+    this.#existingTags ??= new Map(object && objectTags(object.metadata));
+return this.#existingTags;
   }
 
   object(): NonNullable<Wanted['object']> | undefined {

@@ -22,7 +22,8 @@ export interface AuthenticatorOptions {
 }
 
 function moveParameters({ target, headers: sent }: SignedRequest, signature: readonly string[]): Pick<Authenticated, 'query' | 'headers'> {
-  const [query, headers] = [new Map<string, string>(), new Map(sent)];
+  const query = new Map<string, string>();
+const headers = new Map(sent);
   for (const [name, value] of target.query) {
     const header = name.toLowerCase();
     if (signature.includes(name)) continue;

@@ -34,7 +34,8 @@ export function withoutToken(text: string, token: string | undefined): string {
 
 /** Compares in a time that does not depend on where the signatures differ. */
 export function sameSignature(expected: string, provided: string): boolean {
-  const [a, b] = [Buffer.from(expected), Buffer.from(provided)];
+  const a = Buffer.from(expected);
+const b = Buffer.from(provided);
   return a.length === b.length && timingSafeEqual(a, b);
 }
 

@@ -14,11 +14,11 @@ export const V2_PARAMETERS = ['AWSAccessKeyId', 'Expires', 'Signature'];
  * `publicAccessBlock`, and are refused. Otherwise the presigned URL for an upload could change the object's lock too, for example.
  */
 const SUBRESOURCES = [
-  ...['accelerate', 'acl', 'analytics', 'cors', 'delete', 'inventory', 'legal-hold', 'lifecycle', 'location', 'logging', 'metrics'],
-  ...['notification', 'object-lock', 'ownershipControls', 'partNumber', 'policy', 'publicAccessBlock', 'replication', 'requestPayment'],
-  ...['response-cache-control', 'response-content-disposition', 'response-content-encoding', 'response-content-language'],
-  ...['response-content-type', 'response-expires', 'restore', 'retention', 'select', 'select-type', 'tagging', 'torrent', 'uploadId'],
-  ...['uploads', 'versionId', 'versioning', 'versions', 'website'],
+  'accelerate', 'acl', 'analytics', 'cors', 'delete', 'inventory', 'legal-hold', 'lifecycle', 'location', 'logging', 'metrics',
+  'notification', 'object-lock', 'ownershipControls', 'partNumber', 'policy', 'publicAccessBlock', 'replication', 'requestPayment',
+  'response-cache-control', 'response-content-disposition', 'response-content-encoding', 'response-content-language',
+  'response-content-type', 'response-expires', 'restore', 'retention', 'select', 'select-type', 'tagging', 'torrent', 'uploadId',
+  'uploads', 'versionId', 'versioning', 'versions', 'website',
 ];
 
 /** Returns the forms in which clients sign a target. A bucket is signed with or without a final slash. */
@@ -57,7 +57,8 @@ export class SignatureV2 {
 
   /** @param fields those of a POST form, with names in lower case */
   verifyForm(fields: ReadonlyMap<string, string>, policy: string, now: number): Signed {
-    const [id, signature] = [fields.get('awsaccesskeyid'), fields.get('signature')];
+    const id = fields.get('awsaccesskeyid');
+const signature = fields.get('signature');
     if (id === undefined || signature === undefined) throw new S3Error('InvalidArgument', 'The form needs AWSAccessKeyId and signature.');
     return {
       identity: this.#match({ id, token: fields.get(TOKEN_NAME) }, signature, [asBytes(policy)], now),

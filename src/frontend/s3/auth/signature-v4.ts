@@ -148,7 +148,9 @@ export class SignatureV4 {
       const equals = part.indexOf('=');
       parts.set(part.slice(0, Math.max(equals, 0)).trim(), part.slice(equals + 1).trim());
     }
-    const [credential, signedHeaders, signature] = [parts.get('Credential'), parts.get('SignedHeaders'), parts.get('Signature')];
+    const credential = parts.get('Credential');
+const signedHeaders = parts.get('SignedHeaders');
+const signature = parts.get('Signature');
     if (credential === undefined || signedHeaders === undefined || signature === undefined || parts.size !== 3)
       throw malformedHeader('it must consist of Credential, SignedHeaders and Signature.');
     const seconds = requestTime(request.headers, now);
@@ -234,7 +236,10 @@ export class SignatureV4 {
     const { secret, identity } = this.keyring.find({ id, token }, now);
     const scope = credential.slice(id.length + 1);
     let cached = this.#keys.get(credential);
-    if (cached?.secret !== secret) this.#keys.set(credential, (cached = { secret, key: signingKey(secret, scope) }));
+    if (cached?.secret !== secret) {
+cached = { secret, key: signingKey(secret, scope) };
+this.#keys.set(credential, cached);
+}
     return { identity, key: cached.key, id, scope };
   }
 }

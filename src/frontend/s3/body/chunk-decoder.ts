@@ -37,7 +37,8 @@ export class ChunkDecoder {
       if (this.#state === 'data') {
         const data = input.subarray(at, at + Math.min(this.#bytesLeft, input.length));
         at += data.length;
-        if ((this.#bytesLeft -= data.length) === 0) this.#state = 'separator';
+        this.#bytesLeft -= data.length;
+if (this.#bytesLeft === 0) this.#state = 'separator';
         yield data;
       } else if (this.#state === 'trailer') {
         if (this.#text.length + input.length - at > TRAILER_BYTES_MAX)

@@ -122,9 +122,11 @@ export class VerifiedBody implements Body {
     let pieces = 0;
     for (let input = await this.source.next(); input !== undefined; input = await this.source.next()) {
       for (const item of decoder?.decode(input) ?? [input]) {
-        if (++pieces % BODY_YIELD_PIECES === 0) await this.resources.clock.yield();
+        pieces++;
+if (pieces % BODY_YIELD_PIECES === 0) await this.resources.clock.yield();
         if (item instanceof Uint8Array) {
-          if ((this.#received += item.length) > (this.bytes ?? Infinity)) throw new S3Error('IncompleteBody');
+          this.#received += item.length;
+if (this.#received > (this.bytes ?? Infinity)) throw new S3Error('IncompleteBody');
           await stream.update(item);
           await sink(item);
         } else if (signatures?.verifyChunk(stream.endChunk(), item.signature) === false) throw forged();

@@ -21,13 +21,12 @@ const ID_CHARS_MAX = 255;
 function parseRule(rule: XmlElement): CorsRule {
   rule.only('ID', 'AllowedOrigin', 'AllowedMethod', 'AllowedHeader', 'ExposeHeader', 'MaxAgeSeconds');
   const texts = (name: string): string[] => rule.all(name).map(({ text }) => text.trim());
-  const [origins, methods, headers, exposed] = [
-    texts('AllowedOrigin'),
-    texts('AllowedMethod'),
-    texts('AllowedHeader'),
-    texts('ExposeHeader'),
-  ];
-  const [id, maxAge] = [rule.optional('ID')?.text, rule.optional('MaxAgeSeconds')?.text.trim()];
+  const origins = texts('AllowedOrigin');
+const methods = texts('AllowedMethod');
+const headers = texts('AllowedHeader');
+const exposed = texts('ExposeHeader');
+  const id = rule.optional('ID')?.text;
+const maxAge = rule.optional('MaxAgeSeconds')?.text.trim();
   if (origins.length === 0 || methods.length === 0)
     throw new S3Error('MalformedXML', 'A CORS rule needs an AllowedOrigin and an AllowedMethod.');
   if (maxAge !== undefined && !/^\d{1,10}$/.test(maxAge)) throw new S3Error('MalformedXML', 'MaxAgeSeconds must be a number of seconds.');

@@ -39,8 +39,8 @@ export function rulesOf({ settings }: Bucket): readonly CorsRule[] | undefined {
 const MINIO_METHODS = ['GET', 'PUT', 'HEAD', 'POST', 'DELETE', 'OPTIONS', 'PATCH'];
 /** Browsers take the star for all headers only in a request without credentials. */
 const MINIO_EXPOSED = [
-  ...['Date', 'ETag', 'Server', 'Connection', 'Accept-Ranges', 'Content-Range', 'Content-Encoding', 'Content-Length', 'Content-Type'],
-  ...['Content-Disposition', 'Last-Modified', 'Content-Language', 'Cache-Control', 'Retry-After', 'X-Amz-Bucket-Region', 'Expires', '*'],
+  'Date', 'ETag', 'Server', 'Connection', 'Accept-Ranges', 'Content-Range', 'Content-Encoding', 'Content-Length', 'Content-Type',
+  'Content-Disposition', 'Last-Modified', 'Content-Language', 'Cache-Control', 'Retry-After', 'X-Amz-Bucket-Region', 'Expires', '*',
 ];
 
 /** MinIO allows every origin by name, also outside of buckets. A bucket's own rules take the place of that. */
@@ -88,7 +88,8 @@ export function corsHeaders(bucket: Bucket | undefined, method: string, headers:
 
 /** Answers an OPTIONS request, which browsers never sign. @throws S3Error */
 export function preflight(bucket: Bucket | undefined, headers: Headers, compat?: Compat): S3Response {
-  const [origin, method] = [headers.get('origin'), headers.get('access-control-request-method')];
+  const origin = headers.get('origin');
+const method = headers.get('access-control-request-method');
   if (origin === undefined || method === undefined)
     throw new S3Error('BadRequest', 'A preflight request needs the headers Origin and Access-Control-Request-Method.');
   const listed = (headers.get('access-control-request-headers') ?? '').toLowerCase().split(',');

@@ -52,7 +52,8 @@ export function receiveDirectly(
   { algorithm, key, part }: Pick<UploadJob, 'algorithm' | 'part'> & Pick<StoredObject, 'key'>,
 ): Promise<Digests> | undefined {
   const { direct, headers, body } = call.request;
-  const [appendFrom, { bytes = 0 }] = [draft.appendFrom?.bind(draft), body];
+  const appendFrom = draft.appendFrom?.bind(draft);
+const { bytes = 0 } = body;
   if (direct === undefined || appendFrom === undefined || bytes < DIRECT_BYTES_MIN) return undefined;
   const storedBytes = key === undefined ? bytes : sealedSize(bytes);
   return delegate(call, direct, (channel) => {
@@ -75,7 +76,8 @@ export function sendDirectly(
   start: number,
   end: number,
 ): Pick<S3Response, 'transfer' | 'close'> | undefined {
-  const [{ direct }, { pinRange, info }] = [call.request, reader];
+  const { direct } = call.request;
+const { pinRange, info } = reader;
   if (direct === undefined || pinRange === undefined || end - start < DIRECT_BYTES_MIN) return undefined;
   const sealed = key && { key: key.source, info: { etag: info.etag, size: info.size, customerKey: info.customerKey } };
   let range: PinnedRange | undefined;

@@ -13,11 +13,9 @@ import { Transfer } from './transfer.js';
 /** Returns a server that does not listen yet. */
 export function createTransferServer(options: DirectStoresOptions): Server {
   const { clock, random } = options;
-  const [stores, buffers, hasher] = [
-    new DirectStores(options),
-    new DraftBuffers({ blobBytesMax: BLOB_BYTES_MAX, uploadMemoryBytes: 0 }, clock),
-    new Hasher(clock),
-  ];
+  const stores = new DirectStores(options);
+const buffers = new DraftBuffers({ blobBytesMax: BLOB_BYTES_MAX, uploadMemoryBytes: 0 }, clock);
+const hasher = new Hasher(clock);
   const resources = { clock, random, stores, buffers, hasher, bufferedBytes: 0 };
   /** The connections whose partners have not arrived yet. The router's limit on transfers bounds them. */
   const single = new Map<string, Socket>();

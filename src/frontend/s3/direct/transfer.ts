@@ -107,21 +107,26 @@ export class Transfer {
   async #upload({ headers, signing, algorithm, key, part, storedBytes }: UploadJob): Promise<Digests> {
     const { buffers } = this.resources;
     const next: { buffer?: Buffer | undefined; filled: number } = { filled: 0 };
-    let [leftBytes, storing] = [storedBytes, Promise.resolve()];
+    let leftBytes = storedBytes;
+let storing = Promise.resolve();
     const flush = async (): Promise<void> => {
       await storing;
       const { buffer, filled } = next;
       if (buffer === undefined) return;
-      [next.buffer, next.filled] = [undefined, 0];
+      next.buffer = undefined;
+next.filled = 0;
       storing = this.#store(buffer.subarray(0, filled)).finally(() => buffers.give(buffer));
       storing.catch(ignoreFailure);
     };
     const write = async (data: Uint8Array): Promise<void> => {
       for (let at = 0; at < data.length;) {
-        const buffer = (next.buffer ??= buffers.take(leftBytes));
+        next.buffer ??= buffers.take(leftBytes);
+const buffer = next.buffer;
         const piece = data.subarray(at, at + buffer.length - next.filled);
         buffer.set(piece, next.filled);
-        [at, next.filled, leftBytes] = [at + piece.length, next.filled + piece.length, leftBytes - piece.length];
+        at = at + piece.length;
+next.filled = next.filled + piece.length;
+leftBytes = leftBytes - piece.length;
         if (next.filled < buffer.length) continue;
         await flush();
         if (!buffers.plenty) await storing;
@@ -152,7 +157,8 @@ export class Transfer {
   }
 
   async #download({ start, end, sealed }: DownloadJob): Promise<boolean> {
-    const [read, from] = [this.#read.bind(this), start + this.skipBytes];
+    const read = this.#read.bind(this);
+const from = start + this.skipBytes;
     for await (const data of sealed ? decrypt({ info: sealed.info, read }, this.#keyOf(sealed.key), from, end) : read(from, end)) {
       if (!(await new Promise<boolean>((resolve) => this.body.write(data, (error) => resolve(!error))))) return false;
       this.#bytes += data.length;
@@ -171,7 +177,8 @@ export class Transfer {
           const piece: Piece = { buffer: buffers.take(end - at) };
           pieces.push(piece);
           const span = await this.#leader.call('next', piece.buffer.length);
-          (piece.filled = this.#fetch(at, span, piece.buffer.subarray(0, span.bytes))).catch(ignoreFailure);
+          piece.filled = this.#fetch(at, span, piece.buffer.subarray(0, span.bytes));
+piece.filled.catch(ignoreFailure);
           at += span.bytes;
         }
         const data = await must(pieces[0]?.filled, 'a span is being fetched');

@@ -114,9 +114,11 @@ export async function* decrypt(
   start: number,
   end: number,
 ): AsyncGenerator<Uint8Array, void, undefined> {
-  let [partStart, storedStart] = [0, 0];
+  let partStart = 0;
+let storedStart = 0;
   for (const { number, size } of await readParts(reader, reader.info.customerKey?.storedBytes ?? 0)) {
-    const [from, to] = [Math.max(start - partStart, 0), Math.min(end - partStart, size)];
+    const from = Math.max(start - partStart, 0);
+const to = Math.min(end - partStart, size);
     if (from < to) {
       let chunk = Math.floor(from / CHUNK_BYTES);
       const storedEnd = storedStart + Math.min(Math.ceil(to / CHUNK_BYTES) * SEALED_CHUNK_BYTES, sealedSize(size));

@@ -56,7 +56,8 @@ export class CustomerKey {
     if (clientKey === undefined)
       throw new S3Error('InvalidRequest', 'The object or upload is encrypted with a customer key (SSE-C). The request must have that key.');
     const key = new CustomerKey(clientKey, Buffer.from(check, 'hex').subarray(0, SALT_BYTES), random);
-    const [found, stored] = [Buffer.from(key.check), Buffer.from(check)];
+    const found = Buffer.from(key.check);
+const stored = Buffer.from(check);
     if (found.length === stored.length && timingSafeEqual(found, stored)) return key;
     throw new S3Error('InvalidRequest', 'The customer key is not the one with which the object or upload was encrypted.');
   }

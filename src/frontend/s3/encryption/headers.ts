@@ -24,7 +24,9 @@ export type EncryptionUse = 'creates' | 'continues' | 'reads';
  * @throws S3Error InvalidArgument, InvalidRequest
  */
 export function clientKeyOf({ headers, client }: S3Request, prefix = OBJECT_KEY): Buffer | undefined {
-  const [algorithm, text, md5] = [headers.get(`${prefix}-algorithm`), headers.get(`${prefix}-key`), headers.get(`${prefix}-key-md5`)];
+  const algorithm = headers.get(`${prefix}-algorithm`);
+const text = headers.get(`${prefix}-key`);
+const md5 = headers.get(`${prefix}-key-md5`);
   if ((algorithm ?? text ?? md5) === undefined) return undefined;
   if (!client.secure) throw new S3Error('InvalidRequest', 'A request with a customer key (SSE-C) must use TLS. This key was sent without.');
   if (algorithm === undefined) throw invalidArgument(`${prefix}-algorithm`, undefined, 'is required with a customer key');

@@ -27,7 +27,8 @@ function mayStillListen(call: Call, keyring: Keyring, given: Bucket | undefined)
   const { store, request, clock } = call;
   const bucket = given && store.buckets.get(given.name);
   if (bucket?.directory !== given?.directory) return false;
-  const [id, token] = [request.identity?.session?.keyId ?? request.identity?.keyId, request.headers.get('x-amz-security-token')];
+  const id = request.identity?.session?.keyId ?? request.identity?.keyId;
+const token = request.headers.get('x-amz-security-token');
   let identity: Identity | undefined;
   try {
     identity = id === undefined ? undefined : keyring.find({ id, token }, clock.now().seconds).identity;

@@ -86,7 +86,8 @@ function ruleOf(rule: XmlElement, targets: readonly NamedTarget[], bucket: strin
 export async function putBucketReplication(call: BucketCall): Promise<S3Response> {
   const { store, bucket } = call;
   const document = (await requiredDocument(call, DOCUMENT)).only('Role', 'Rule');
-  const [targets, role] = [await store.outbox.targets(), document.optional('Role')?.text.trim() || undefined];
+  const targets = await store.outbox.targets();
+const role = document.optional('Role')?.text.trim() || undefined;
   const [first, ...others] = document.all('Rule').map((rule) => ruleOf(rule, targets, bucket.name));
   if (first === undefined) throw new S3Error('MalformedXML', 'A replication configuration needs a rule.');
   if (bucket.versioning !== 'enabled') throw new S3Error('InvalidRequest', 'The versioning of a bucket must be enabled for replication.');

@@ -81,7 +81,8 @@ export function checkPolicy(fields: ReadonlyMap<string, string>, nowSeconds: num
   if (!Array.isArray(conditions)) throw invalid('it needs a list of "conditions"');
   const parsed = conditions.flatMap(parseCondition);
   if (endMs <= nowSeconds * 1000) throw denied('Policy expired.');
-  let [min, max] = [0, Infinity];
+  let min = 0;
+let max = Infinity;
   const covered = new Set<string>();
   for (const condition of parsed) {
     if ('min' in condition) {

@@ -39,7 +39,8 @@ function fieldsOf(form: FormReader, bucket: string): Fields {
   let chars = 0;
   for (const [name, value] of form.fields) {
     const parts = value.split('${filename}');
-    if ((chars += value.length + (parts.length - 1) * form.filename.length) > FORM_BYTES_MAX)
+    chars += value.length + (parts.length - 1) * form.filename.length;
+if (chars > FORM_BYTES_MAX)
       throw new S3Error('MaxPostPreDataLengthExceededError');
     fields.set(name, parts.join(form.filename));
   }

@@ -100,7 +100,8 @@ export class Md5Thread {
     if (data.length === 0 || this.#roomBytes === 0 || stream.unsentBytes >= shareBytes) return 0;
     const at = this.#filled % HASH_RING_BYTES;
     const bytes = Math.min(data.length, this.#roomBytes, HASH_RING_BYTES - at, HASH_SHARE_BYTES_MAX);
-    (this.#ring ??= this.options.rings.take()).set(bytes === data.length ? data : data.subarray(0, bytes), at);
+    this.#ring ??= this.options.rings.take();
+this.#ring.set(bytes === data.length ? data : data.subarray(0, bytes), at);
     const last = this.#steps.at(-1);
     if (last?.stream === stream && last.at + last.bytes === at) last.bytes += bytes;
     else this.#steps.push({ stream, at, bytes });
@@ -119,12 +120,17 @@ export class Md5Thread {
   }
 
   #sendSoon(): Promise<void> {
-    return (this.#sending ??= this.options.clock.yield().then(() => this.#send()));
+    this.#sending ??= this.options.clock.yield().then(() => this.#send());
+return this.#sending;
   }
 
   #send(): void {
-    const [steps, ring, end] = [this.#steps, must(this.#ring, 'a batch has data'), this.#filled];
-    [this.#steps, this.#sent, this.#sending] = [[], end, undefined];
+    const steps = this.#steps;
+const ring = must(this.#ring, 'a batch has data');
+const end = this.#filled;
+    this.#steps = [];
+this.#sent = end;
+this.#sending = undefined;
     const states = steps.map(({ stream }) => stream.state);
     const pieces = steps.map(({ at, bytes }) => ring.subarray(at, at + bytes));
     const hashing = this.options.native.updateMd5(this.number, states, pieces);
@@ -139,7 +145,10 @@ export class Md5Thread {
       this.options.rings.give(ring);
     });
     this.#batches.push(hashed);
-    for (const { stream } of steps) [stream.unsentBytes, stream.hashed] = [0, hashed];
+    for (const { stream } of steps) {
+stream.unsentBytes = 0;
+stream.hashed = hashed;
+}
   }
 }
 

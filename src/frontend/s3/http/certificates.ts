@@ -64,7 +64,8 @@ export function watchKeyPair(
       const pair = await readPair(paths);
       if (!stopped && !(pair.cert.equals(current.cert) && pair.key.equals(current.key))) {
         validate(pair, paths);
-        use((current = pair));
+        current = pair;
+use(current);
         log('info', 'the S3 server has loaded a new certificate', { path: paths.cert });
       }
       reported = '';

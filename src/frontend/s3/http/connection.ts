@@ -141,7 +141,8 @@ export class Connection {
     this.inputIgnored = this.ending = true;
     let bytes = 0;
     this.socket.removeAllListeners('data').on('data', ({ length }: Buffer) => {
-      if ((bytes += length) > IGNORED_BYTES_MAX) this.socket.pause();
+      bytes += length;
+if (bytes > IGNORED_BYTES_MAX) this.socket.pause();
     });
     this.registry.classify(this);
     this.wake();
@@ -220,8 +221,12 @@ export class Connection {
   /** Returns true if the client's time has run out. */
   countDown(): boolean {
     if (!this.#waitsForClient) return false;
-    if (this.#requests === 0 && this.socket.bytesRead > this.#idleAtBytes) [this.#leftMs, this.#idleAtBytes] = [HEADERS_MS, Infinity];
-    return (this.#leftMs -= TIMEOUT_CHECK_MS) < 0;
+    if (this.#requests === 0 && this.socket.bytesRead > this.#idleAtBytes) {
+this.#leftMs = HEADERS_MS;
+this.#idleAtBytes = Infinity;
+}
+    this.#leftMs -= TIMEOUT_CHECK_MS;
+return this.#leftMs < 0;
   }
 
   /** Ends the wait or the connection. Returns false if the client has caught up since `countDown`. */
@@ -241,7 +246,8 @@ export class Connection {
     const wasCharged = this.#chargedBytes > this.#freedBytes;
     // The bytes that an unverified client has sent since the request began may belong to its next one.
     this.#freedBytes = this.verified ? this.#chargedBytes : chargedBytes;
-    if (--this.#requests === 0) {
+    this.#requests--;
+if (this.#requests === 0) {
       this.#newest = undefined;
       this.#awaitRequest(this.ending ? FIRST_BYTE_MS : IDLE_MS);
       // The last response may have promised to keep the connection open.

@@ -91,8 +91,11 @@ export class Connections implements Registry {
     private readonly limits: Limits,
     tables: LoadTables,
   ) {
-    [this.#counts, this.#keys, this.#refusals] = [tables.counts('connections'), tables.counts('keyConnections'), tables.refusals];
-    [this.#unverifiedBytesMax, this.#unverifiedTlsMax] = [UNVERIFIED_BYTES_MAX / tables.processes, UNVERIFIED_TLS_MAX / tables.processes];
+    this.#counts = tables.counts('connections');
+this.#keys = tables.counts('keyConnections');
+this.#refusals = tables.refusals;
+    this.#unverifiedBytesMax = UNVERIFIED_BYTES_MAX / tables.processes;
+this.#unverifiedTlsMax = UNVERIFIED_TLS_MAX / tables.processes;
     this.#spare = tables.processes > 1 ? tables.counts('spareConnections') : undefined;
     this.#newcomersMin = NEWCOMERS_MIN / tables.processes;
     this.#cancelCheck = clock.after(TIMEOUT_CHECK_MS, () => this.#check());

@@ -87,7 +87,8 @@ export class Dispatcher {
   }
 
   nextId(): string {
-    return this.#idPrefix + (++this.#requests).toString(16).toUpperCase().padStart(8, '0');
+    this.#requests++;
+return this.#idPrefix + this.#requests.toString(16).toUpperCase().padStart(8, '0');
   }
 
   /** It rejects only with a programmer error. */
@@ -117,7 +118,10 @@ export class Dispatcher {
     try {
       checkHeaderCount(request);
       if (envelope !== undefined) ticket.group = addressGroup(client.address);
-      else if (connection.peer.isProxy) ticket.group = addressGroup((client = this.proxies.clientOf(client, headers)).address);
+      else if (connection.peer.isProxy) {
+client = this.proxies.clientOf(client, headers);
+ticket.group = addressGroup(client.address);
+}
       if (site !== undefined) {
         const shared = { handler: this.handler, resources: this.#resources, nowSeconds: this.clock.now().seconds };
         answer = await site.answer(siteRequest({ method, url, client, incoming, ticket, record, signed, ...shared }));

@@ -12,7 +12,8 @@ import type { Ticket } from './ticket.js';
 function headersOf({ rawHeaders }: IncomingMessage): Map<string, string> {
   const headers = new Map<string, string>();
   for (let at = 0; at < rawHeaders.length; at += 2) {
-    const [name, value] = [(rawHeaders[at] ?? '').toLowerCase(), rawHeaders[at + 1] ?? ''];
+    const name = (rawHeaders[at] ?? '').toLowerCase();
+const value = rawHeaders[at + 1] ?? '';
     const earlier = headers.get(name);
     headers.set(name, earlier === undefined ? value : `${earlier},${value}`);
   }
@@ -128,7 +129,8 @@ export class Incoming implements Source {
         }
         this.#queue.push(data);
         // Each piece counts as at least 1 KiB, since tiny ones cost more memory than their length.
-        if ((this.#queuedBytes += data.length) >= BODY_QUEUE_BYTES || this.#queue.length >= BODY_QUEUE_BYTES / 1024) this.request.pause();
+        this.#queuedBytes += data.length;
+if (this.#queuedBytes >= BODY_QUEUE_BYTES || this.#queue.length >= BODY_QUEUE_BYTES / 1024) this.request.pause();
         this.connection.wake();
       });
       this.request.on('end', () => {

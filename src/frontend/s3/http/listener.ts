@@ -65,7 +65,8 @@ export type MakeResponder = (admission: Admission, proxies: Proxies, limits: Lim
 async function createTlsServer(options: ListenerOptions): Promise<[TlsServer?, Cancel?]> {
   if (options.tls === undefined || options.partition !== undefined) return [];
   const [tls, { loadKeyPair, watchKeyPair }] = await Promise.all([import('node:tls'), import('./certificates.js')]);
-  const [{ shared }, server] = [options, tls.createServer({ ALPNProtocols: ['http/1.1'] })];
+  const { shared } = options;
+const server = tls.createServer({ ALPNProtocols: ['http/1.1'] });
   if (shared !== undefined)
     return [server, shared.followKeyPair((pair) => server.setSecureContext({ ...pair, ticketKeys: shared.ticketKeys }))];
   const pair = await loadKeyPair(options.tls);
@@ -148,7 +149,8 @@ class Listener implements S3Server {
   }
 
   async listen(): Promise<void> {
-    const [{ host, port, log, partition }, tcp] = [this.options, this.#tcp];
+    const { host, port, log, partition } = this.options;
+const tcp = this.#tcp;
     if (tcp instanceof Acceptor) return this.#requests.track(tcp.run());
     try {
       // The caller leads the partition, so an existing socket is that of a dead process.
@@ -164,7 +166,8 @@ class Listener implements S3Server {
   }
 
   close(lingerMs = 0): Promise<void> {
-    return (this.#closed ??= this.#close(lingerMs));
+    this.#closed ??= this.#close(lingerMs);
+return this.#closed;
   }
 
   #connect(socket: Socket): void {

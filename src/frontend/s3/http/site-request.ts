@@ -62,8 +62,10 @@ export function siteRequest(parts: Parts): SiteRequest {
 
 async function runS3(parts: Parts, identity: Identity, path: string): Promise<S3Response> {
   const { method, client, incoming, ticket, record, handler, resources, nowSeconds } = parts;
-  const { bucket, key, query, repeats } = (record.target = parseRequestUri(path, '', undefined));
-  const [{ headers }, { notes }] = [incoming, record];
+  record.target = parseRequestUri(path, '', undefined);
+const { bucket, key, query, repeats } = record.target;
+  const { headers } = incoming;
+const { notes } = record;
   notes.identity = identity;
   parts.signed?.(identity.keyId);
   await ticket.admit(identity.keyId, { method, key, query }, incoming.length);

@@ -41,7 +41,8 @@ export class Ticket {
 
   /** Notes that the request has a verified signature. */
   verify(keyId: string): void {
-    this.connection.verify((this.#key = keyId));
+    this.#key = keyId;
+this.connection.verify(this.#key);
   }
 
   /** Makes the request count as one without a signature from now on. */

@@ -118,7 +118,10 @@ function normalise(rules: Configuration['Rules']): void {
   const ids = new Set(rules.map(({ ID }) => ID));
   let number = 0;
   for (const each of rules) {
-    while (each.ID === '') if (!ids.has(`rule-${++number}`)) each.ID = `rule-${number}`;
+    while (each.ID === '') {
+number++;
+if (!ids.has(`rule-${number}`)) each.ID = `rule-${number}`;
+}
     for (const dated of [each.Expiration, ...(each.Transitions ?? [])])
       if (dated?.Date !== undefined) dated.Date = new Date(dateMs(dated.Date) ?? 0).toISOString();
     for (const move of [...(each.Transitions ?? []), ...(each.NoncurrentVersionTransitions ?? [])])

@@ -84,7 +84,8 @@ export class KeyRules {
    * @param newer the number of noncurrent versions that are newer
    */
   expiry(object: ObjectSummary, tags: readonly Tag[] | undefined, newer = 0): Due | undefined {
-    const [{ isCurrent, lockedUntilMs }, sinceMs] = [object.age, this.startMs(object.age.sinceMs)];
+    const { isCurrent, lockedUntilMs } = object.age;
+const sinceMs = this.startMs(object.age.sinceMs);
     const time = ({ Expiration: current, NoncurrentVersionExpiration: older }: Rule): number =>
       isCurrent ? timeOf(current ?? {}, sinceMs) : older === undefined ? Infinity : noncurrentTime(older, sinceMs, newer);
     const kept = (rule: Rule): number | undefined => (isCurrent ? undefined : rule.NoncurrentVersionExpiration?.NewerNoncurrentVersions);
@@ -94,7 +95,8 @@ export class KeyRules {
 
   /** Returns the latest of the transitions that are due, so that a version never goes back to the class of an earlier one. */
   transition(object: ObjectSummary, tags: readonly Tag[] | undefined, newer: number, nowMs: number): Due | undefined {
-    const [{ isCurrent }, sinceMs] = [object.age, this.startMs(object.age.sinceMs)];
+    const { isCurrent } = object.age;
+const sinceMs = this.startMs(object.age.sinceMs);
     let latest: Due | undefined;
     for (const { rule, filter } of this.#selecting(object, tags)) {
       if (this.#hasMinimumSize && object.size < TRANSITION_BYTES_MIN && (filter.above ?? filter.below) === undefined) continue;

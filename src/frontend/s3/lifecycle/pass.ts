@@ -134,8 +134,10 @@ async function visitVersion(pass: Pass, listed: ObjectSummary, newer: number): P
   // One damaged object must not keep the rules from the keys that follow it.
   if (info instanceof OperatingError) return isKeyAway(info) ? [] : [unjudged(pass, rules, listed, newer, info)];
   if (rules.needTags && info?.age.isCurrent !== listed.age.isCurrent) return [];
-  const [object, tags] = [info ?? listed, info === undefined ? [] : objectTags(info.metadata)];
-  const [subject, precondition] = [{ key, id: version, size: object.size }, unchanged(pass, object)];
+  const object = info ?? listed;
+const tags = info === undefined ? [] : objectTags(info.metadata);
+  const subject = { key, id: version, size: object.size };
+const precondition = unchanged(pass, object);
   const expiry = rules.expiry(object, tags, newer);
   if (isDue(pass, expiry)) {
     const { isCurrent } = object.age;
@@ -175,7 +177,10 @@ async function versionsStep(pass: Pass, cursor: Cursor, prefix: string): Promise
   const last = next === undefined ? undefined : page.at(-1);
   let { key, noncurrent } = cursor;
   const counted = page.map((item) => {
-    if (item.key !== key) [key, noncurrent] = [item.key, 0];
+    if (item.key !== key) {
+key = item.key;
+noncurrent = 0;
+}
     return { item, newer: item.isLatest || item.isMarker ? noncurrent : noncurrent++ };
   });
   const ofVersions = await Promise.all(counted.map(async ({ item, newer }) => (item.isMarker ? [] : visitVersion(pass, item, newer))));

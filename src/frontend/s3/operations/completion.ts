@@ -110,7 +110,8 @@ async function complete(call: BucketCall, name: UploadName, listed: readonly Lis
   // The sender need not be the initiator, whose permission for the ACL, the tags and the lock must not pass to it.
   if (upload.headers !== undefined) await permitNewObject(call, upload.headers, upload.metadata);
   const stored = await store.uploads.parts(bucket, name, 0, PARTS_MAX);
-  const [check, key] = [keyCheckOf(upload), optionalKeyOfUpload(call, upload)];
+  const check = keyCheckOf(upload);
+const key = optionalKeyOfUpload(call, upload);
   // Without the key, the checksums of encrypted parts cannot be read. Their ETags identify them, and the object gets no checksum.
   const isSealed = check !== undefined && key === undefined;
   if (isSealed && CHECKSUM_ALGORITHMS.some((each) => request.headers.has(checksumHeader(each))))

@@ -70,6 +70,7 @@ export function writeCondition(headers: Headers, key: string): Condition | undef
 /** Works like `writeCondition`, and also compares the size and the time if the key exists. */
 export function deleteCondition(headers: Headers, key: string): Condition | undefined {
   if (!DELETE_CONDITIONS.some((name) => headers.has(name))) return undefined;
-  const [size, time] = [integerOf(headers, 'x-amz-if-match-size'), 'x-amz-if-match-last-modified-time'];
+  const size = integerOf(headers, 'x-amz-if-match-size');
+const time = 'x-amz-if-match-last-modified-time';
   return conditionOf({ key, ...termsOf(headers), size, modifiedSeconds: requiredSeconds(time, headers.get(time)) });
 }

@@ -149,7 +149,8 @@ export async function copyObject(call: BucketCall): Promise<S3Response> {
   const replaces = (directive: string): boolean => choiceOf(headers, directive, ['COPY', 'REPLACE']) === 'REPLACE';
   const description = replaces('x-amz-metadata-directive') ? describedBy(headers) : undefined;
   const tagging = replaces('x-amz-tagging-directive') ? { tags: tagsOfHeader(headers.get('x-amz-tagging')) } : undefined;
-  const [wanted, redirect] = [wantedAlgorithm(headers), redirectOf(headers)];
+  const wanted = wantedAlgorithm(headers);
+const redirect = redirectOf(headers);
   const range = headers.get(`${COPY_SOURCE}-range`);
   if (range !== undefined) throw invalidArgument(`${COPY_SOURCE}-range`, range, 'is only for the parts of a multipart upload');
   const lock = wantedLock(call);

@@ -93,7 +93,8 @@ export async function listObjectsV2(call: BucketCall): Promise<S3Response> {
   choiceOf(query, 'list-type', ['2']);
   const page = new Page(call);
   const owner = choiceOf(query, 'fetch-owner', ['true', 'false']) === 'true' ? userXml('Owner', bucket.owner) : '';
-  const [token, startAfter] = [query.get('continuation-token'), query.get('start-after')];
+  const token = query.get('continuation-token');
+const startAfter = query.get('start-after');
   const after = token ? keyOfToken(token) : (startAfter ?? '');
   if (after === undefined) throw invalidArgument('continuation-token', token, 'is not from this server');
   const { objects, prefixes, next } = await page.list(after);

@@ -89,7 +89,9 @@ export type Route = Details & { readonly name: string; readonly action: Action }
 const inScope =
   (scope: 'bucket' | 'object' | 'keys') =>
   (name: string, action: Action, run: Operation<BucketCall>, details?: Details): Route => ({ scope, name, action, run, ...details });
-const [onBucket, onObject, onKeys] = [inScope('bucket'), inScope('object'), inScope('keys')];
+const onBucket = inScope('bucket');
+const onObject = inScope('object');
+const onKeys = inScope('keys');
 
 const versioned = (versionAction?: Action, ...more: string[]): Details => ({ versionAction, parameters: ['versionId', ...more] });
 const listing = (...more: string[]): Details => ({ parameters: ['prefix', 'delimiter', 'encoding-type', ...more] });

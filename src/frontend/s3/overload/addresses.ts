@@ -41,7 +41,8 @@ export class Proxies {
    * @throws S3Error if the client's address is malformed, since a policy might allow any address that replaced it
    */
   clientOf(proxy: Client, headers: ReadonlyMap<string, string>): Client {
-    const [hops, scheme] = [headers.get('x-forwarded-for'), headers.get('x-forwarded-proto')];
+    const hops = headers.get('x-forwarded-for');
+const scheme = headers.get('x-forwarded-proto');
     if (hops === undefined && scheme === undefined) return proxy;
     const last = scheme?.slice(scheme.lastIndexOf(',') + 1);
     const secure = last === undefined ? proxy.secure : last.trim().toLowerCase() === 'https';

@@ -24,7 +24,8 @@ export class Failures {
   /** Counts failures of an address group, and returns the delay of the answer. At the longest delay, the budget is not reduced further. */
   count(group: string, failures = 1): number {
     const nowMs = this.clock.monotonicMs();
-    const [ownMs, totalMs] = [this.#byAddress.waitMs(group, nowMs), this.#total.waitMs('', nowMs)];
+    const ownMs = this.#byAddress.waitMs(group, nowMs);
+const totalMs = this.#total.waitMs('', nowMs);
     const delayMs = Math.max(ownMs, totalMs);
     if (delayMs > 0) this.tables.refusals[ownMs >= totalMs ? 'address_failures' : 'failures']++;
     if (delayMs >= FAILURE_DELAY_MS_MAX) return FAILURE_DELAY_MS_MAX;

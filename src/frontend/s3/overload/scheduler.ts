@@ -39,7 +39,8 @@ export class Scheduler {
   }
 
   #spend(cost: number): void {
-    if ((this.#left -= cost) <= 0) void this.clock.yield().then(() => this.#tick());
+    this.#left -= cost;
+if (this.#left <= 0) void this.clock.yield().then(() => this.#tick());
   }
 
   #tick(): void {

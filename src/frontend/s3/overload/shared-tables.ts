@@ -113,7 +113,8 @@ export class WorkerTables extends SharedTables implements LoadTables {
     super(memory, processes);
     this.#others = this.workers.filter((other) => other !== worker);
     for (const [index, cause] of CAUSES.entries()) {
-      const [{ cells }, at] = [this, areaOf(worker) + AREA.refusals + index];
+      const { cells } = this;
+const at = areaOf(worker) + AREA.refusals + index;
       Object.defineProperty(this.refusals, cause, { get: () => cells[at], set: (count: number) => void (cells[at] = count) });
     }
   }
@@ -130,8 +131,11 @@ export class WorkerTables extends SharedTables implements LoadTables {
 
   counts(kind: CountKind): Counts {
     const { cells, worker } = this;
-    const [own, fingerprintOf, others] = [new OwnCounts(), this.#hasher(kind), this.#others];
-    const [ownTotal, totals] = [totalOf(worker, kind), others.map((other) => totalOf(other, kind))];
+    const own = new OwnCounts();
+const fingerprintOf = this.#hasher(kind);
+const others = this.#others;
+    const ownTotal = totalOf(worker, kind);
+const totals = others.map((other) => totalOf(other, kind));
     const setOf = (owner: number, fingerprint: number): number =>
       areaOf(owner) + AREA.counts + (fingerprint % SHARED_COUNT_SETS) * SET_CELLS;
     return {
@@ -162,7 +166,8 @@ export class WorkerTables extends SharedTables implements LoadTables {
 
   dueTimes(kind: string): DueTimes {
     if (this.processes === 1) return ownDueTimes();
-    const [{ cells }, fingerprintOf] = [this, this.#hasher(`rate of ${kind}`)];
+    const { cells } = this;
+const fingerprintOf = this.#hasher(`rate of ${kind}`);
     const setOf = (fingerprint: number): number => MEMORY.rates + (fingerprint % RATE_SETS) * SET_CELLS;
     return {
       get(name) {

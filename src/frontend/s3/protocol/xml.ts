@@ -124,8 +124,12 @@ function skip(text: string, at: number): number {
  * everything else.
  */
 function* batches(text: string): Generator<string> {
-  let [depth, elements, start, boundary] = [0, 0, 0, 0];
-  let [open, close] = ['', ''];
+  let depth = 0;
+let elements = 0;
+let start = 0;
+let boundary = 0;
+  let open = '';
+let close = '';
   const checkLength = (end: number): void => {
     if (end - boundary > XML_CHILD_CHARS_MAX) throw malformed(`an element is longer than ${XML_CHILD_CHARS_MAX} characters`);
   };
@@ -142,8 +146,12 @@ function* batches(text: string): Generator<string> {
     checkLength(at);
     if (slash === '/') depth--;
     else {
-      if (elements === 0) [open, close] = [`<${name}>`, `</${name}>`];
-      if (++elements > XML_ELEMENTS_MAX) throw malformed(`it has more than ${XML_ELEMENTS_MAX} elements`);
+      if (elements === 0) {
+open = `<${name}>`;
+close = `</${name}>`;
+}
+      elements++;
+if (elements > XML_ELEMENTS_MAX) throw malformed(`it has more than ${XML_ELEMENTS_MAX} elements`);
       if (depth >= XML_DEPTH_MAX) throw malformed(`it is nested more than ${XML_DEPTH_MAX} deep`);
       if (!tag.endsWith('/>')) depth++;
     }

@@ -46,7 +46,8 @@ export class AnswerCache {
   validate(): number {
     const commits = this.commits?.() ?? 0;
     if (commits !== this.#commits) this.#clear();
-    return (this.#commits = commits);
+    this.#commits = commits;
+return this.#commits;
   }
 
   get(question: string): Answer | undefined {

@@ -94,7 +94,9 @@ export class Channel<Remote extends Methods<Remote>> {
     this.#isSendingSoon = true;
     this.beforeSending?.();
     const message: Message = [this.#startedHere, this.#calls, this.#answers];
-    [this.#calls, this.#answers, this.#isSendingSoon] = [[], [], false];
+    this.#calls = [];
+this.#answers = [];
+this.#isSendingSoon = false;
     this.#options.send(serialize(message));
   }
 
@@ -127,7 +129,8 @@ export class Channel<Remote extends Methods<Remote>> {
   #call(name: string, args: readonly unknown[]): Promise<unknown> {
     if (this.#closedBy !== undefined) return Promise.reject(this.#closedBy);
     return new Promise((resolve, reject) => {
-      this.#waiters.set(++this.#lastId, { resolve, reject });
+      this.#lastId++;
+this.#waiters.set(this.#lastId, { resolve, reject });
       this.#add([this.#lastId, name, args]);
     });
   }

@@ -24,7 +24,8 @@ export class HostedRange implements ObjectRange {
           at += bytes;
         }
       } catch (thrown) {
-        throw (this.#failure = asOperatingError(thrown));
+        this.#failure = asOperatingError(thrown);
+throw this.#failure;
       }
     });
   }

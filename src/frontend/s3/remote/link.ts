@@ -56,7 +56,9 @@ export class Link {
   #lastHandle = 0;
 
   constructor({ channel, slabs, blobBytesMax, uploadMemoryBytes, counts, clock }: LinkOptions) {
-    const [memory, resting] = [(this.#memory = new SlabAllocator(slabs)), { keepMax: 0, clock }];
+    const memory = new SlabAllocator(slabs);
+this.#memory = memory;
+const resting = { keepMax: 0, clock };
     this.channel = channel;
     this.blobs = new DraftBuffers({ blobBytesMax, uploadMemoryBytes }, clock, counts('uploadBytes'), counts('uploads'), memory);
     this.smallBytesMax = Math.min(SMALL_CONTENT_BYTES, blobBytesMax);
@@ -69,7 +71,8 @@ export class Link {
   }
 
   newHandle(): Handle {
-    return ++this.#lastHandle;
+    this.#lastHandle++;
+return this.#lastHandle;
   }
 
   placeOf(buffer: Buffer, bytes: number): Place {
@@ -78,7 +81,8 @@ export class Link {
 
   /** Returns the buffers for a range of an object. */
   piecesFor(rangeBytes: number, objectBytes: number): PieceSupply {
-    const [pool, taken] = [this.#directPieces, this.#directPiecesTaken];
+    const pool = this.#directPieces;
+const taken = this.#directPiecesTaken;
     const count = Math.min(Math.ceil(rangeBytes / pool.bytes), DIRECT_PIECES_AHEAD);
     const isLarge = rangeBytes >= pool.bytes / 2 && objectBytes >= DIRECT_OBJECT_BLOBS_MIN * pool.bytes;
     if (!isLarge || taken.get('') + count > this.#directPiecesMax) return this.#cachedPieces;

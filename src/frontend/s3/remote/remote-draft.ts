@@ -41,7 +41,8 @@ export class RemoteDraft implements Draft {
   async write(data: Uint8Array): Promise<void> {
     assert(this.size + data.length <= this.expectedBytes, 'a draft gets no more bytes than were announced');
     for (let at = 0; at < data.length;) {
-      const buffer = (this.#buffer ??= this.#newBuffer());
+      this.#buffer ??= this.#newBuffer();
+const buffer = this.#buffer;
       const bytes = Math.min(data.length - at, buffer.length - this.#filled);
       buffer.set(data.subarray(at, at + bytes), this.#filled);
       at += bytes;
@@ -53,7 +54,8 @@ export class RemoteDraft implements Draft {
 
   async appendFrom(content: RemoteContent): Promise<boolean> {
     assert(!this.#isLarge, 'written bytes do not precede those of another node');
-    const [{ senders, channel }, handle] = [this.link, this.#handle];
+    const { senders, channel } = this.link;
+const handle = this.#handle;
     senders.set(handle, content);
     const isStored = await channel.call('appendFrom', handle, content.length).finally(() => senders.delete(handle));
     if (isStored) this.size += content.length;
@@ -80,8 +82,11 @@ export class RemoteDraft implements Draft {
   async close(): Promise<void> {
     await this.#storing;
     const { link, inOwner } = this;
-    const [buffer, isLarge] = [this.#buffer, this.#isLarge];
-    [this.#buffer, this.#isLarge, this.inOwner] = [undefined, false, undefined];
+    const buffer = this.#buffer;
+const isLarge = this.#isLarge;
+    this.#buffer = undefined;
+this.#isLarge = false;
+this.inOwner = undefined;
     if (buffer !== undefined) (isLarge ? link.blobs : link.small).give(buffer);
     if (isLarge) link.blobs.leave();
     if (typeof inOwner === 'number') await link.channel.call('release', inOwner).catch(ignoreFailure);
@@ -103,7 +108,8 @@ export class RemoteDraft implements Draft {
   async #store(buffer: Buffer): Promise<void> {
     const { link } = this;
     await this.#stored();
-    [this.#buffer, this.#filled] = [undefined, 0];
+    this.#buffer = undefined;
+this.#filled = 0;
     this.#storing = link.channel
       .call('append', this.#handle, link.placeOf(buffer, buffer.length))
       .catch((error: unknown) => void (this.#failure = asOperatingError(error)))

@@ -15,7 +15,8 @@ interface Piece {
 }
 
 function pinRange(link: Link, reader: Handle, start: number, end: number): PinnedRange {
-  const [{ channel }, range] = [link, link.newHandle()];
+  const { channel } = link;
+const range = link.newHandle();
   channel.notify('pinRange', reader, range, start, end);
   return {
     next: (bytesMax) => channel.call('nextSpan', range, bytesMax),
@@ -62,7 +63,8 @@ export class RemoteReader implements ObjectReader {
     if (start >= end) return;
     if (this.content !== undefined) return yield this.content.subarray(start, end);
     const { link } = this;
-    const [reader, range] = [must(this.handle, 'the object was opened for reading'), link.newHandle()];
+    const reader = must(this.handle, 'the object was opened for reading');
+const range = link.newHandle();
     const supply = link.piecesFor(end - start, this.info.size);
     const pieces: Piece[] = [];
     link.channel.notify('beginRange', reader, range, start, end, supply.isDirect);
@@ -93,7 +95,8 @@ export class RemoteReader implements ObjectReader {
 
   async close(): Promise<void> {
     const { link, handle, content } = this;
-    [this.handle, this.content] = [undefined, undefined];
+    this.handle = undefined;
+this.content = undefined;
     if (handle !== undefined) link.channel.notify('release', handle);
     if (content !== undefined) link.small.give(content);
   }

@@ -61,11 +61,14 @@ export class RemoteStore implements ServedStore {
   readonly #listeners = new Map<Handle, (event?: EventRow) => void>();
 
   constructor(options: RemoteStoreOptions) {
-    const channel = (this.#channel = options.channel);
-    const settings = (this.#settings = new SettingsCopy(options.generation));
+    const channel = options.channel;
+this.#channel = channel;
+    const settings = new SettingsCopy(options.generation);
+this.#settings = settings;
     this.#link = new Link(options);
     this.#answers = new AnswerCache(options.commits);
-    [this.accounts, this.classes] = [settings.accounts, settings];
+    this.accounts = settings.accounts;
+this.classes = settings;
     channel.serve<StoreNotices>({
       settings: (change) => settings.apply(change),
       event: (handle, event) => this.#listeners.get(handle)?.(event),
@@ -194,7 +197,9 @@ export class RemoteStore implements ServedStore {
     version: api.VersionId | undefined,
     purpose: Purpose,
   ): Promise<api.ObjectReader | undefined> {
-    const [link, answers, question] = [this.#link, this.#answers, questionOf('open', bucket, key, version)];
+    const link = this.#link;
+const answers = this.#answers;
+const question = questionOf('open', bucket, key, version);
     const kept = answers.get(question);
     if (kept !== undefined && (kept.info === undefined || purpose === 'describe'))
       return kept.info && new RemoteReader(link, kept.info, undefined, undefined, false);
@@ -204,7 +209,8 @@ export class RemoteStore implements ServedStore {
       buffer?.set(kept.content);
       return new RemoteReader(link, kept.info, undefined, buffer, false);
     }
-    const [handle, commits] = [link.newHandle(), answers.validate()];
+    const handle = link.newHandle();
+const commits = answers.validate();
     let content: typeof buffer;
     try {
       const wanted = buffer === undefined ? 'info' : link.placeOf(buffer, buffer.length);
@@ -220,7 +226,8 @@ export class RemoteStore implements ServedStore {
   }
 
   async #replicationStatus(bucket: BucketName, key: string, version: api.VersionId): Promise<ReplicationStatus | undefined> {
-    const [answers, question] = [this.#answers, questionOf('replicationStatus', bucket, key, version)];
+    const answers = this.#answers;
+const question = questionOf('replicationStatus', bucket, key, version);
     const kept = answers.get(question);
     if (kept !== undefined) return kept.replication;
     const commits = answers.validate();

@@ -95,7 +95,9 @@ export class SettingsCopy implements ClassNames {
       else table.set(key, row);
       if (name !== 'buckets') this.accounts.revision++;
     }
-    [this.#generation, this.#classes, this.hasMirrors] = [generation, classes, hasMirrors];
+    this.#generation = generation;
+this.#classes = classes;
+this.hasMirrors = hasMirrors;
     for (const wake of this.#waiting.splice(0)) wake();
   }
 

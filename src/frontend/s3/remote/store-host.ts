@@ -45,7 +45,8 @@ async function ifApproved(approved: Approved, change: (check: api.MetadataCheck 
   let found: api.Metadata = new Map();
   try {
     return await change((metadata) => {
-      if (!isDeepStrictEqual((found = metadata), approved)) throw refusal;
+      found = metadata;
+if (!isDeepStrictEqual(found, approved)) throw refusal;
     });
   } catch (thrown) {
     if (thrown !== refusal) throw thrown;
@@ -70,7 +71,8 @@ export class StoreHost {
   #rowsMax = SETTINGS_ROWS_AT_A_TIME;
 
   constructor(options: StoreHostOptions) {
-    const { channel, store } = (this.#options = options);
+    this.#options = options;
+const { channel, store } = this.#options;
     this.#feed = new SettingsFeed(store);
     channel.serve<StoreCalls>({ ...this.#contentCalls(), ...this.#directCalls(), ...this.#plainCalls() });
     channel.beforeSending = () => this.#sendSettings();
@@ -103,7 +105,10 @@ export class StoreHost {
     const change = this.#feed.next(generation(), this.#rowsMax);
     channel.notify('settings', change);
     if (change.generation === undefined) queueMicrotask(() => channel.sendSoon());
-    else [this.#hasChanges, this.#rowsMax] = [false, Infinity];
+    else {
+this.#hasChanges = false;
+this.#rowsMax = Infinity;
+}
   }
 
   /** @throws ObjectError NoSuchBucket */
@@ -167,7 +172,10 @@ export class StoreHost {
       try {
         const target = bytesAt(this.#options.slabs, wanted);
         let at = 0;
-        for await (const piece of reader.read(0, storedBytes(info))) target.set(piece, (at += piece.length) - piece.length);
+        for await (const piece of reader.read(0, storedBytes(info))) {
+at += piece.length;
+target.set(piece, at - piece.length);
+}
         left = 'content';
       } catch (thrown) {
         // The request may not need the content, or may be refused. Otherwise its own read fails.

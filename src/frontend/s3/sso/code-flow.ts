@@ -74,7 +74,8 @@ export function finishSignIn(
   { redirectUri, flow, query }: { readonly redirectUri: string; readonly flow: string; readonly query: string },
 ): Promise<Claims> {
   return askProvider(provider, async () => {
-    const [client, { clientId, groupsClaim, policyClaim }] = [clientOf(provider, clock), provider.settings];
+    const client = clientOf(provider, clock);
+const { clientId, groupsClaim, policyClaim } = provider.settings;
     const { state, nonce, verifier } = secretsOf(provider, flow, redirectUri);
     const url = Object.assign(new URL(redirectUri), { search: query });
     if (url.searchParams.get('state') !== state || !(clock.now().seconds < parseInt(flow)))

@@ -102,7 +102,8 @@ export class ProviderClient {
         (thrown: unknown) => Promise.reject(providerFailure(thrown, 'the discovery')),
       )
       .finally(() => (attempt.endedMs = this.clock.monotonicMs()));
-    const attempt = (this.#attempt = { result, endedMs: Infinity });
+    const attempt = { result, endedMs: Infinity };
+this.#attempt = attempt;
     return result;
   }
 
@@ -176,7 +177,8 @@ export class ProviderClient {
         // eslint-disable-next-line local/keep-bugs -- jose throws a TypeError for an unsuitable key.
         const isSigner = await jose.compactVerify(token, key, options).then(Boolean, () => false);
         if (isSigner) return jose.jwtVerify(token, key, options);
-        if (--left === 0) break;
+        left--;
+if (left === 0) break;
       }
       throw new jose.errors.JWSSignatureVerificationFailed();
     });

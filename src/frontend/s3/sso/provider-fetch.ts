@@ -40,7 +40,8 @@ export async function providerFetch({ settings }: Provider, clock: Clock, addres
     );
   const { method, headers, body } = wanted;
   if (!Object.values(headers).every((value) => /^[ -~]*$/.test(value))) throw new ProviderError('the provider has sent an invalid token');
-  const [http, place] = [new HttpClient(url, { ca: settings.ca }, clock), url.origin + url.pathname];
+  const http = new HttpClient(url, { ca: settings.ca }, clock);
+const place = url.origin + url.pathname;
   const failed = (thrown: unknown): never => {
     const { code, message } = asOperatingError(thrown);
     if (code === 'E2BIG') throw new ProviderError(`${place} answers with more than ${PROVIDER_RESPONSE_BYTES_MAX} bytes`);

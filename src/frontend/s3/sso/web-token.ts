@@ -18,7 +18,8 @@ import { WEB_TOKEN_CHARS_MAX } from './limits.js';
 
 export const WEB_TOKEN_PREFIX = 'web.';
 
-const [NONCE_BYTES, TAG_BYTES] = [12, 16];
+const NONCE_BYTES = 12;
+const TAG_BYTES = 16;
 /** The length of a secret on AWS. */
 const SECRET_CHARS = 40;
 const KEY_ID_ALPHABET = 'ABCDEFGHIJKLMNOPQRSTUVWXYZ234567';

@@ -82,18 +82,21 @@ function authorise(accounts: AccountView, { notes }: S3Request, name: string | u
 
 /** Returns the children of the result. @throws S3Error */
 export async function assumeRoleWithWebIdentity(context: Context, request: S3Request): Promise<string> {
-  const [{ accounts, clock, random }, { query, notes }] = [context, request];
+  const { accounts, clock, random } = context;
+const { query, notes } = request;
   const [roleName, sessionName = ''] = [wantedRole(query.get('RoleArn')), query.get('RoleSessionName')];
   if (roleName !== undefined && !SESSION_NAME.test(sessionName))
     throw invalid('RoleSessionName must have 1 to 64 letters, digits and characters of +=,.@_-');
   if (roleName !== undefined) notes.requested = { role: roleName, session: sessionName };
   const { provider, claims } = await verify(context, request);
-  const [user, person] = [userOf(accounts, provider, claims), personOf(provider, claims)];
+  const user = userOf(accounts, provider, claims);
+const person = personOf(provider, claims);
   notes.tokenUser = person.shownName;
   const role = authorise(accounts, request, roleName, { provider, claims, user, sessionName });
   const max = role?.sessionSecondsMax ?? ROLE_SESSION_SECONDS.max;
   const seconds = durationOf(query, { min: ROLE_SESSION_SECONDS.min, default: Math.min(ROLE_SESSION_SECONDS.default, max), max });
-  const [keyId, issuedSeconds] = [newTemporaryKeyId(random), clock.now().seconds];
+  const keyId = newTemporaryKeyId(random);
+const issuedSeconds = clock.now().seconds;
   const times = { issuedSeconds, expiresSeconds: issuedSeconds + seconds };
   const held = role
     ? { groups: [], policies: [], role: { name: role.name, id: role.id, session: sessionName } }

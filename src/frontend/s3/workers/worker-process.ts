@@ -78,14 +78,17 @@ export class WorkerProcess {
     memory: number,
     private readonly child: LaunchedWorker,
   ) {
-    const [{ clock, partition }, { socket }] = [options, child];
-    const [messages, slabs] = [new Messages(socket), new FileSlabs(memory, false)];
+    const { clock, partition } = options;
+const { socket } = child;
+    const messages = new Messages(socket);
+const slabs = new FileSlabs(memory, false);
     const send = (message: Buffer): void => {
       if (socket.writableLength > UNREAD_BYTES_MAX) this.#kill('it did not read its messages');
       else messages.send(message);
     };
     const explain = (error: OperatingError): OperatingError => (error.code === 'EROFS' ? partition?.refusal?.() : undefined) ?? error;
-    const channel = (this.#channel = new Channel({ send, clock, callsPerTick: CALLS_PER_TICK, explain }));
+    const channel = new Channel({ send, clock, callsPerTick: CALLS_PER_TICK, explain });
+this.#channel = channel;
     channel.serve(this.#calls());
     this.#host = new StoreHost({ ...options, channel, slabs });
     const stopWatching = repeatEvery(clock, SILENCE_CHECK_MS, () => {
@@ -166,7 +169,8 @@ export class WorkerProcess {
     return {
       ended: (request) => audit?.record(unpackRequest(request)),
       progress: (bytesIn, bytesOut, oldestWriteAgeMs) => {
-        [this.bytesInFlight, this.oldestWriteMs] = [{ bytesIn, bytesOut }, clock.monotonicMs() - oldestWriteAgeMs];
+        this.bytesInFlight = { bytesIn, bytesOut };
+this.oldestWriteMs = clock.monotonicMs() - oldestWriteAgeMs;
       },
       log,
       providerKeys: (name, refetch) => this.#providerKeys(name, refetch),

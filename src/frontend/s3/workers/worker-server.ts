@@ -130,7 +130,8 @@ class WorkerServer implements S3Server {
   }
 
   close(): Promise<void> {
-    return (this.#closed ??= this.#close());
+    this.#closed ??= this.#close();
+return this.#closed;
   }
 
   async #close(): Promise<void> {
@@ -199,9 +200,9 @@ class WorkerServer implements S3Server {
       this.options;
     const { store, websites, partition, others } = rest;
     return {
-      ...{ build: ownBuild, worker, workers, limits: this.limits, ticketKeys: this.#ticketKeys },
+      build: ownBuild, worker, workers, limits: this.limits, ticketKeys: this.#ticketKeys,
       sizes: { blobBytesMax: store.blobBytesMax, uploadMemoryBytes: store.uploadMemoryBytes },
-      ...{ encrypted, host, port, tls, domain, region, signatureV2, compat, blockPublicAccess, trustedProxies },
+      encrypted, host, port, tls, domain, region, signatureV2, compat, blockPublicAccess, trustedProxies,
       keyPair: this.#keyPair,
       websites: websites && { domain: websites.domain, reserved: websites.reserved() },
       partition: partition && { socket: partition.socket, url: partition.url, hasOthers: others !== undefined },

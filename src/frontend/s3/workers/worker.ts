@@ -58,7 +58,8 @@ export class S3Worker {
 
   async #start({ build, worker, workers, sizes, ticketKeys, websites, partition, ...settings }: WorkerSettings): Promise<void> {
     if (build !== ownBuild) refuse('EPROTO', 'the installed program has changed since the daemon started', 'Run "ostraka restart".');
-    const [channel, clock] = [this.#channel, this.#clock];
+    const channel = this.#channel;
+const clock = this.#clock;
     // A core dump would hold the names, the content and the access keys of the pool (I13).
     if (settings.encrypted === true) nativeIo().forbidCoreDumps();
     const tables = new WorkerTables(mapMemory(DESCRIPTORS.tables, 0, sharedTablesBytes(workers), false), workers, worker);
@@ -113,7 +114,8 @@ export class S3Worker {
   #reportProgress(): void {
     const server = this.#server;
     if (server === undefined) return;
-    const [{ bytesIn, bytesOut }, { oldestWriteMs }] = [server.bytesInFlight, server];
+    const { bytesIn, bytesOut } = server.bytesInFlight;
+const { oldestWriteMs } = server;
     const progress = `${bytesIn} ${bytesOut} ${oldestWriteMs}`;
     if (progress !== this.#progress) this.#channel.notify('progress', bytesIn, bytesOut, this.#clock.monotonicMs() - oldestWriteMs);
     this.#progress = progress;

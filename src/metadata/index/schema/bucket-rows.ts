@@ -120,7 +120,9 @@ export function encodeLayoutRow({ partition, arrivedAt, layout, recovery }: Layo
 /** @throws DecodeError */
 export function decodeLayoutRow({ key, value }: Row): LayoutRow {
   return decodeRow(value, 'layout', (reader) => {
-    const [partition, arrivedAt, layout] = [reader.varint(), reader.varint(), readJson(reader, 'layout', layoutSchema)];
+    const partition = reader.varint();
+const arrivedAt = reader.varint();
+const layout = readJson(reader, 'layout', layoutSchema);
     return {
       directory: parseNumberKey(key),
       partition,

@@ -116,7 +116,9 @@ export const encodeClassWalk = ({ storageClass, cursor }: ClassWalkRow): Buffer 
 /** @throws DecodeError */
 export function decodeClassWalk({ key, value }: Row): ClassWalkRow {
   const parsed = new KeyReader(key);
-  const [serial, kind, ino] = [parsed.number(), WALK_KINDS[parsed.number()], parsed.number()];
+  const serial = parsed.number();
+const kind = WALK_KINDS[parsed.number()];
+const ino = parsed.number();
   parsed.end();
   if (kind === undefined) throw new DecodeError('class walk of unknown kind');
   return decodeRow(value, 'class walk', (reader) => ({ serial, kind, ino, storageClass: reader.u8(), cursor: reader.varint() }));

@@ -103,7 +103,8 @@ export const encodeReceived = ({ state, definitions }: ReceivedRow): Buffer => e
 /** @throws DecodeError */
 export function parseReceivedKey(key: Uint8Array): Omit<ReceivedRow, 'state'> {
   const parsed = new KeyReader(key);
-  const [directory, snapshot] = [parsed.number(), parsed.number()];
+  const directory = parsed.number();
+const snapshot = parsed.number();
   parsed.end();
   return { directory, snapshot };
 }

@@ -103,7 +103,8 @@ export function encodeSavedRow(value: Uint8Array | undefined): Buffer {
 /** @throws DecodeError */
 export function parseSavedRowKey(saved: Uint8Array): Omit<SavedRow, 'value'> {
   const parsed = new KeyReader(saved);
-  const [key, id] = [parsed.bytes(), parsed.number()];
+  const key = parsed.bytes();
+const id = parsed.number();
   parsed.end();
   return { key, id };
 }
@@ -168,7 +169,10 @@ export const encodeSavedRange = (end: number): Buffer => writer.reset().u8(VERSI
 /** @throws DecodeError */
 export function decodeSavedRange({ key, value }: Row): SavedRange {
   const parsed = new KeyReader(key);
-  const [ino, generation, id, start] = [parsed.number(), parsed.number(), parsed.number(), parsed.number()];
+  const ino = parsed.number();
+const generation = parsed.number();
+const id = parsed.number();
+const start = parsed.number();
   parsed.end();
   const end = decodeRow(value, 'saved range', (reader) => reader.varint());
   if (end <= start) throw new DecodeError('empty saved range');

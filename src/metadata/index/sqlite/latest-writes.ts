@@ -76,7 +76,8 @@ export class LatestWrites implements KeyVisitor {
 
   #grow(): void {
     const old = this.#words;
-    const words = (this.#words = new Int32Array(old.length * 4));
+    const words = new Int32Array(old.length * 4);
+this.#words = words;
     for (let from = 0; from < old.length; from += SLOT_WORDS) {
       if (old[from + ENTRY] === 0) continue;
       let slot = firstSlot(words, old[from + HASH] as number);

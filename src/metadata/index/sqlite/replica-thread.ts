@@ -80,7 +80,8 @@ export class ReplicaThread {
   run<K extends Job['kind']>(job: Extract<Job, { kind: K }>, detail: ErrorDetail, alive: () => void): Promise<JobAnswers[K]> {
     assert(this.#running === undefined, 'a thread runs one job at a time');
     if (this.#gone !== undefined) return Promise.reject(ended(this.#gone, detail));
-    const id = ++this.#lastId;
+    this.#lastId++;
+const id = this.#lastId;
     return new Promise<JobAnswers[K]>((resolve, reject) => {
       this.#running = { id, detail, alive, resolve: resolve as (answer: unknown) => void, reject };
       this.#worker.ref();

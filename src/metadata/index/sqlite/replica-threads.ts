@@ -88,7 +88,8 @@ export class ReplicaThreads {
 
   /** Called by a `ReplicaClient` that has ended. The last one stops the thread. */
   async left(): Promise<void> {
-    if (--this.#clients > 0) return;
+    this.#clients--;
+if (this.#clients > 0) return;
     this.#cancelRest?.();
     const shared = this.#shared;
     this.#shared = undefined;

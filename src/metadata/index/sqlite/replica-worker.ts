@@ -259,7 +259,8 @@ function pin(path: string): undefined {
 }
 
 async function copyVerified(from: string, to: string, pages: boolean, alive: () => void): Promise<LogPoint> {
-  const [source, isPinned] = [pinned ?? new SqliteFile(from, 'reading', false, keys), pinned !== undefined];
+  const source = pinned ?? new SqliteFile(from, 'reading', false, keys);
+const isPinned = pinned !== undefined;
   pinned = undefined;
   try {
     // The working replica is written meanwhile, and each write would start the copy over.
@@ -322,7 +323,8 @@ function write(
     else file.rollback();
     throw isRefusal(error) ? new OperatingError('EROFS', 'the disk rejects writes', { cause: error }) : error;
   }
-  if (++commits < WORKING_CHECKPOINT_COMMITS) return { walBytes: 0, tallies };
+  commits++;
+if (commits < WORKING_CHECKPOINT_COMMITS) return { walBytes: 0, tallies };
   alive();
   let walBytes = 0;
   // The rows are in the write-ahead file. Where a view or a full disk stands in the way, the next commit tries again.

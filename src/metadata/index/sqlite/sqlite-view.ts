@@ -98,7 +98,9 @@ export class SqliteView implements ReplicaView {
    * @param beforeWrites runs a call before any batch that is later than the view
    */
   async moveToCopy(worker: ReplicaClient, beforeWrites: (call: () => Promise<unknown>) => Promise<unknown>): Promise<void> {
-    const [from, to] = [this.#path, `${this.#path}.view-${++copies}`];
+    const from = this.#path;
+copies++;
+const to = `${this.#path}.view-${copies}`;
     this.source = 'copying';
     try {
       await beforeWrites(() => worker.request<'pin'>({ kind: 'pin', path: from }));
@@ -106,7 +108,8 @@ export class SqliteView implements ReplicaView {
       if (this.#file === undefined) return;
       const copy = new SqliteFile(to, 'reading', false, this.#keys);
       this.#file.close();
-      [this.#file, this.source] = [copy, 'own'];
+      this.#file = copy;
+this.source = 'own';
       copy.beginReading();
     } finally {
       if (this.source === 'copying') this.source = 'shared';

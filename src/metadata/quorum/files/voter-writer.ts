@@ -352,7 +352,8 @@ export class VoterWriter {
   async writeMark(): Promise<void> {
     const { identity, epoch, sequence } = this.#options;
     const file = must(this.#mark, 'the mark is open');
-    const version = ++this.#markVersion;
+    this.#markVersion++;
+const version = this.#markVersion;
     const mark = { id: { epoch, sequence }, version, first: this.#first ?? { epoch: 0, sequence: 0 }, point: this.#written };
     const at = (version % 2) * BLOCK_BYTES;
     const bytes = [encodeMark(identity, mark)];

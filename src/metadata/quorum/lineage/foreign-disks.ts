@@ -53,7 +53,8 @@ export function historyEnd({ record, log }: DiskHistory): Leadership | undefined
 /** The position of the last entry whose epoch is at most `epoch`; undefined if the log does not reach back to it. */
 function lastOfEpoch(table: EntryTable, epoch: number): LogPoint | undefined {
   if (table.base.epoch > epoch) return undefined;
-  let [low, high] = [table.base.position, table.lastPosition];
+  let low = table.base.position;
+let high = table.lastPosition;
   while (low < high) {
     const middle = Math.ceil((low + high) / 2);
     if (must(table.pointAt(middle), 'it lies within the table').epoch <= epoch) low = middle;
@@ -65,7 +66,8 @@ function lastOfEpoch(table: EntryTable, epoch: number): LogPoint | undefined {
 /** An epoch has one leader. Two logs with entries of one epoch are therefore equal up to the earlier of these, unless two leaders had that epoch. */
 function forked(a: EntryTable, b: EntryTable): boolean {
   for (let epoch = a.last.epoch; epoch > 0;) {
-    const [inA, inB] = [lastOfEpoch(a, epoch), lastOfEpoch(b, epoch)];
+    const inA = lastOfEpoch(a, epoch);
+const inB = lastOfEpoch(b, epoch);
     if (inA === undefined || inB === undefined) return false;
     if (inA.epoch === inB.epoch) {
       const [point, other] = inA.position <= inB.position ? [inA, b] : [inB, a];

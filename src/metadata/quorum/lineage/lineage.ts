@@ -185,7 +185,8 @@ export class Lineage implements DiskGate, LeadershipRecorder {
   #judge(): Verdict {
     const byDirectory = [...this.#seen].sort(([a], [b]) => (a < b ? -1 : 1));
     const all = byDirectory.map(([, disk]) => disk);
-    return (this.#verdict ??= judgeDisks(all, this.#inUse()));
+    this.#verdict ??= judgeDisks(all, this.#inUse());
+return this.#verdict;
   }
 
   #check(directory: string): void {

@@ -103,7 +103,9 @@ export class VoterLink {
   }
 
   get current(): OnlineVoter | undefined {
-    const [disk, writer, holder] = [this.#disk, this.#writer, this.#holder];
+    const disk = this.#disk;
+const writer = this.#writer;
+const holder = this.#holder;
     if (!this.online || disk === undefined || writer === undefined || holder === undefined) return undefined;
     return { disk, writer, holder, identity: this.identity, epoch: this.#context.epoch };
   }

@@ -10,7 +10,9 @@ const MINUTE_MS = 60_000;
 
 t.test('a pulled disk and its return are each reported once', async (t) => {
   const pool = await TestPool.create(t, { encrypt: true });
-  const [hook, down, hanging] = [await startWebhook(t), await startWebhook(t, 503), await startWebhook(t, 'hang')];
+  const hook = await startWebhook(t);
+const down = await startWebhook(t, 503);
+const hanging = await startWebhook(t, 'hang');
   const [got, seen, disk = ''] = [pool.scratch('got'), pool.scratch('seen'), pool.disks[2]];
   const command = await writeScript(pool.scratch('page me'), `ls -l /proc/self/fd >${seen}; env >>${seen}; cat /dev/stdin >>${got}`);
   const add = (...words: string[]): Promise<unknown> => pool.ostraka(['alert', 'add', pool.name, ...words]);

@@ -11,7 +11,8 @@ import { lacksMailServer, startMailServer } from './mail-server.js';
 
 const skip = await lacksMailServer();
 const folder = t.testdir();
-const [trusted, unknown] = [await certificate(folder, 'trusted'), await certificate(folder, 'unknown')];
+const trusted = await certificate(folder, 'trusted');
+const unknown = await certificate(folder, 'unknown');
 const otherName = await certificate(folder, '0123abcd.0', 'DNS:other.invalid');
 Object.assign(process.env, { SSL_CERT_FILE: trusted.file, SSL_CERT_DIR: folder });
 const account = ['me@example.org', 'pass wörd'] as const;
@@ -59,7 +60,8 @@ t.test('nothing goes to a server that lacks TLS or a trusted certificate', { ski
 });
 
 t.test('a stopping daemon leaves a server that does not greet', async (t) => {
-  const [server, stopping] = [createServer(), new AbortController()];
+  const server = createServer();
+const stopping = new AbortController();
   await once(server.listen(0, '127.0.0.1'), 'listening');
   const sent = sendTo({ port: (server.address() as AddressInfo).port, security: 'none' }, undefined, stopping.signal);
   await once(server, 'connection').then(([socket]) => void (socket as NodeJS.ReadableStream).resume());

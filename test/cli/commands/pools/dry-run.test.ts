@@ -51,10 +51,8 @@ t.test('space is unusable only if no class can fill it', async (t) => {
     group: size === 6 ? 'big' : 'small',
   }));
   const forecast = new Forecast(disks);
-  const [wide, mirror] = [
-    { k: 2, m: 2, group: '' },
-    { k: 1, m: 1, group: 'big' },
-  ];
+  const wide = { k: 2, m: 2, group: '' };
+const mirror = { k: 1, m: 1, group: 'big' };
   const unusableTiB = (...layouts: (typeof wide)[]): number => Math.round(forecast.unusableBytes(layouts) / 1024 / GiB);
   t.same([unusableTiB(wide), unusableTiB(wide, mirror), unusableTiB(mirror)], [11, 1, 3]);
   t.match(forecast.warnings([wide]), [/of \/6, because code 2\+2 .* Code 1\+2 would hold/]);

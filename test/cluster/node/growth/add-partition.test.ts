@@ -26,7 +26,7 @@ async function clusterOfOne(t: Teardown) {
   await createConfig(kv, { name, partitions: 1, leaseSeconds: 60, encrypted: true }, systemRandom);
   const recovery = { name, log, connect: stores.connect, progress: () => undefined, unlock: async () => keys };
   return {
-    ...{ first, kv, stores, empty: await etcd.connect(`${name}-empty`) },
+    first, kv, stores, empty: await etcd.connect(`${name}-empty`),
     add: (more: Partial<AddedPartition> = {}) => addPartition({ kv, partition: 1, clusterKeys: keys, connect: stores.connect, ...more }),
     count: async () => (await readRegistry(kv)).config.partitions,
     plan: (into = kv) => planClusterRecovery({ ...recovery, kv: into, folders: first.folders('new'), disks: [storeAddress('disk-3')] }),
@@ -60,11 +60,12 @@ t.test('a command that has lost its lease publishes nothing', { skip }, async (t
 });
 
 t.test('it can be repeated after a crash at any write, and a recovery finds only what was published', { skip }, async (t) => {
-  for (let [crashAt, crashed] = [3, true]; crashed; crashAt += byTier(23, 1)) {
+  for (let crashAt = 3, crashed = true; crashed; crashAt += byTier(23, 1)) {
     const { kv, stores, empty, add, count, plan } = await clusterOfOne(t);
     let writes = 0;
     const step = async (isWrite: boolean): Promise<void> => {
-      if ((writes += Number(isWrite)) >= crashAt) throw new OperatingError('EACCES', 'the command was killed');
+      writes += Number(isWrite);
+if (writes >= crashAt) throw new OperatingError('EACCES', 'the command was killed');
     };
     const connect: AddedPartition['connect'] = async (address) => guarded(await stores.connect(address), (call) => step(call !== 'read'));
     await add({ kv: intercepted(kv, step), connect }).catch(String);

@@ -77,7 +77,9 @@ t.test('only the log goes there', { skip }, async (t) => {
 
 t.test('a replaced leader can neither write nor confirm a read', { skip }, async (t) => {
   const { kv, own, open, lead } = await clusterOfTwo(t);
-  const [reader, logger, mapper] = [await lead(), await lead(), await lead()];
+  const reader = await lead();
+const logger = await lead();
+const mapper = await lead();
   let asked = 0;
   const last = await lead(intercepted(kv, () => void asked++));
   await t.rejects(reader.confirm(), { code: 'ESTALE' });
@@ -144,7 +146,8 @@ t.test('after the loss of the first etcd, a recovery puts each log back where it
 
 t.test('the accounts are checked in the first etcd only after a notice, or when that could not be given', { skip }, async (t) => {
   const { kv } = await clusterOfTwo(t);
-  let [nowMs, reads] = [0, 0];
+  let nowMs = 0;
+let reads = 0;
   const clock = { monotonicMs: () => nowMs, sleep: async (ms: number) => void (nowMs += ms) };
   const reader = new AccountNotices(kv, 1, clock);
   const check = (): Promise<number> => reader.revision(async () => ++reads);

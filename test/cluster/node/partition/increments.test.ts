@@ -122,7 +122,8 @@ t.test('a new leader replaces the runs that stores or etcd have lost', long, asy
 t.test('increments continue while a merge hangs, and a recovery stops before a damaged one', long, async (t) => {
   const partition = await TestPartition.create(t, etcd);
   const pool = await leadWithIncrements(partition);
-  let [resume, waiting] = [(): void => undefined, 0];
+  let resume = (): void => undefined;
+let waiting = 0;
   const hang = new Promise<void>((resolve) => (resume = resolve));
   for (const store of partition.stores.all.values())
     store.fault = ({ kind, key }) => (kind === 'read' && key.startsWith('checkpoints/') && ++waiting > 0 ? hang : undefined);

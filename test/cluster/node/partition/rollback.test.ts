@@ -96,7 +96,8 @@ t.test('a full store that refuses its high-water mark still deletes', { skip }, 
   const usedBytes = (): number => store.keys('segments/').reduce((sum, key) => sum + (store.objects.get(key)?.length ?? 0), 0);
   t.ok(usedBytes() > large.length / 2);
   store.fault = ({ kind }) => (kind === 'create' ? 'ENOSPC' : undefined);
-  const [marks, calls] = [store.keys('high-water/'), store.calls.length];
+  const marks = store.keys('high-water/');
+const calls = store.calls.length;
   const { objects } = pool.namespace;
   await objects.delete(must(objects.buckets.get('photos'), 'the bucket'), 'large');
   await until('the space is free', () => usedBytes() < large.length / 2);

@@ -41,7 +41,8 @@ t.test('a missing leader, a lagging replica and a full node are named', { skip: 
     const report = await whole.status();
     return [report.health, ...clusterProblems(report)];
   };
-  const [a, b] = [await join('a', 1), await join('b', 2)];
+  const a = await join('a', 1);
+const b = await join('b', 2);
   await a.publish(0, (await a.campaign(0)) as number, 77);
   t.same(await status(), ['good']);
   await b.announce({ ...ALIVE, upToDate: [] });

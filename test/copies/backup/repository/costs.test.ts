@@ -30,7 +30,8 @@ import {
 
 t.test('a restore of a part fetches only that part, and a run sends only the change', async (t) => {
   const backup = await TestBackup.create();
-  const [large, changes] = [noise(1, 4 * MiB), [top()]];
+  const large = noise(1, 4 * MiB);
+const changes = [top()];
   const small = (id: number): Buffer => large.subarray(id, id + KiB);
   for (let directory = 1000; directory <= 20_000; directory += 1000) {
     changes.push(node(directory, `d${directory}`, 'directory'));
@@ -43,7 +44,8 @@ t.test('a restore of a part fetches only that part, and a run sends only the cha
     const store = await backup.open();
     return { files: await restored(store, point, path), bytes: store.traffic.fetchedBytes };
   };
-  const [single, subtree] = [await fetch('d7000', 'f7050'), await fetch('d7000')];
+  const single = await fetch('d7000', 'f7050');
+const subtree = await fetch('d7000');
   t.strictSame(single.files, { f7050: digestOf(noise(7050, KiB)) });
   t.ok(single.bytes < 160 * KiB, `one file takes ${single.bytes} bytes`);
   t.equal(Object.keys(subtree.files).length, 100);
@@ -51,7 +53,8 @@ t.test('a restore of a part fetches only that part, and a run sends only the cha
   await t.rejects(fetch('d7000', 'nothing'), { code: 'ENOENT', message: 'has no "d7000/nothing"' });
   await t.rejects(fetch('small', 'x'), { code: 'ENOTDIR' });
 
-  const [store, patch] = [await backup.open(), noise(2, 4 * KiB)];
+  const store = await backup.open();
+const patch = noise(2, 4 * KiB);
   const keep = (offset: number, end: number): Change => ({ kind: 'keep', offset, bytes: end - offset });
   const next = await save(store, 'two', 'one', [
     locateTop(),
@@ -68,7 +71,8 @@ t.test('a restore of a part fetches only that part, and a run sends only the cha
 t.test('an expiry frees space, and uploads only what is left of sparse packs', async (t) => {
   const backup = await TestBackup.create();
   const store = await backup.open();
-  const [kept, rest] = [noise(1, MiB), noise(2, 20 * KiB)];
+  const kept = noise(1, MiB);
+const rest = noise(2, 20 * KiB);
   const points = [
     await save(store, 'one', undefined, [top(), ...file(2, 'kept', kept), ...file(3, 'little', noise(3, 40 * KiB))]),
     await save(store, 'two', 'one', [locateTop(), ...file(4, 'much', noise(4, MiB)), ...file(5, 'rest', rest)]),
@@ -89,7 +93,8 @@ t.test('an expiry frees space, and uploads only what is left of sparse packs', a
 t.test('a sweep in several passes keeps the same', async (t) => {
   const { backup, one } = await twoPoints();
   await pump(await backup.open(), SENDERS.three);
-  const [other, { options, bucket, key }] = [backup.copy(), backup];
+  const other = backup.copy();
+const { options, bucket, key } = backup;
   await (await other.open()).expire([one], { isThorough: true });
   const parts = new RepositoryParts(
     await Objects.open(bucket.client(), options),
@@ -121,7 +126,8 @@ t.test('a transfer that was killed continues within a large file', async (t) => 
 
 t.test('a long transfer spreads its packs over several prefixes', async (t) => {
   const backup = await TestBackup.create();
-  const [store, content] = [await backup.open(), noise(1, 4 * PACK_BYTES)];
+  const store = await backup.open();
+const content = noise(1, 4 * PACK_BYTES);
   const point = await pump(store, senderOf(transferOf('one'), [top(), ...file(2, 'large', content)]), { prefixPacks: 1 });
   await store.expire([], { isThorough: true });
   t.ok(new Set(backup.bucket.keys('packs/').map((key) => key.split('/')[1])).size > 1);

@@ -34,7 +34,9 @@ const [treeOne = '', , treeTwo = '', dataTwo = ''] = ['packs/00000001', 'packs/0
     .sort((a, b) => start.bucket.bytes(a) - start.bucket.bytes(b)),
 );
 const foreign = await twoPoints();
-const [first, both, second] = [[one.number], [one.number, two.number], [two.number]];
+const first = [one.number];
+const both = [one.number, two.number];
+const second = [two.number];
 const HEADER = 'ostraka-backup.1';
 
 type Harm = (bucket: MemoryBucket) => void;
@@ -112,7 +114,8 @@ t.test('one flipped bit anywhere, or the loss of any object without file data, c
     if (key === shared) harms.push((bucket) => bucket.alter(key, (all) => all.subarray(0, -2000)));
     else if (key !== dataTwo) harms.push((bucket) => bucket.set(key, undefined));
     for (const harm of harms) {
-      const [backup, what] = [start.copy(), `${key}, case ${count++}`];
+      const backup = start.copy();
+const what = `${key}, case ${count++}`;
       harm(backup.bucket);
       assert.deepEqual(await restoredAll(await backup.open()), { one: FILES.one, two: FILES.two }, what);
       for (const wanted of [1, 0]) {
@@ -127,7 +130,8 @@ t.test('one flipped bit anywhere, or the loss of any object without file data, c
 
 t.test('two headers that are damaged in different places open the store, also with a key in groups', async (t) => {
   const { bucket, options } = await TestBackup.create(new MemoryBucket(), new Secret('abcdEFGH1234'));
-  const [connect, intact] = [async () => bucket.client(), bucket.get(HEADER)];
+  const connect = async () => bucket.client();
+const intact = bucket.get(HEADER);
   for (const [at, key] of bucket.keys().entries()) for (const offset of [40, 200, -20]) bucket.rot(key, offset + 10 * at);
   const key = await unlockRepository(must(await readRepositoryHeader(options, connect), 'a header'), new Secret('abcd EFGH\n1234'));
   t.match(await (await openRepository(options, key, connect)).check(), { repaired: 2 });

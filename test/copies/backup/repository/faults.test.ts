@@ -66,7 +66,8 @@ for (const isVersioned of byTier([false], [false, true]))
       t.match(requests.join('\n'), /^PUT packs.*-00000001$/m, 'the run rewrites a pack');
       const places = requests.flatMap((request, at) => (WRITE.test(request) ? byTier([at + 0.5], [at, at + 0.5]) : byTier([], [at])));
       for (const at of places) {
-        const [backup, what] = [start.copy(), `request ${at}, ${requests[Math.floor(at)] ?? ''}`];
+        const backup = start.copy();
+const what = `request ${at}, ${requests[Math.floor(at)] ?? ''}`;
         await fault(backup, at)
           .then(run)
           .catch((thrown: unknown) => assert.equal(asOperatingError(thrown).code, 'ENOTCONN', what));
@@ -98,7 +99,8 @@ for (const [name, rival] of Object.entries(RIVALS).slice(0, byTier(1, 2)))
     const outcomes = new Set<string>();
     for (const [at, request] of clean.bucket.requests.entries()) {
       if (!byTier(WRITE, /./).test(request)) continue;
-      const [backup, what] = [start.copy(), `request ${at}, ${request}`];
+      const backup = start.copy();
+const what = `request ${at}, ${request}`;
       let count = 0;
       backup.bucket.onRequest = async () => {
         if (count++ === at)

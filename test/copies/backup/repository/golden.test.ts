@@ -20,7 +20,8 @@ const golden = (name: string): Promise<Buffer> => readFile(join(packageRoot, 'te
 const bucket = new MemoryBucket();
 const objects = v.parse(v.record(v.string(), v.string()), JSON.parse(String(await golden('backup-store-1.json'))));
 for (const [key, content] of Object.entries(objects)) bucket.set(key, Buffer.from(content, 'base64'));
-const [options, connect] = [TestBackup.optionsOf(bucket), async () => bucket.client()];
+const options = TestBackup.optionsOf(bucket);
+const connect = async () => bucket.client();
 const store = await openRepository(
   options,
   await unlockRepository(must(await readRepositoryHeader(options, connect), 'the header'), SECRET),
@@ -36,12 +37,15 @@ async function receive(pool: Pool, transfer: Transfer, batches: AsyncIterable<re
 }
 
 t.test('the first two points equal the streams of format 1', async (t) => {
-  const [received, lost] = [await openPool(t), { sent: [] as Change[], restored: [] as Change[] }];
+  const received = await openPool(t);
+const lost = { sent: [] as Change[], restored: [] as Change[] };
   for (const [at, name] of ['whole', 'incremental'].entries()) {
-    const [point, pool] = [must(points[at], name), await openPool(t)];
+    const point = must(points[at], name);
+const pool = await openPool(t);
     const pieces = [await golden(`stream-1-${name}.bin`)].values();
     const reader = new StreamReader({ next: async () => pieces.next() });
-    const [{ transfer }, sender] = [await reader.header(), await store.outgoing(point)];
+    const { transfer } = await reader.header();
+const sender = await store.outgoing(point);
     await receive(received, transfer, reader.changes(), lost.sent);
     await receive(pool, sender.transfer, sender.changes(), lost.restored);
     t.strictSame(await describeTree(pool.namespace, []), await describeTree(received.namespace, []));

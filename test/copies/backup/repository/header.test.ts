@@ -12,7 +12,8 @@ import { changeRepositoryKey, openRepository, readRepositoryHeader } from '../..
 import { MemoryBucket } from './memory-bucket.js';
 import { FILES, locateTop, noise, pump, restoredAll, save, SECRET, SENDERS, TestBackup, twoPoints } from './support.js';
 
-const [NEW, WEEK_SECONDS] = [new Secret(noise(77, 64)), 7 * 86_400];
+const NEW = new Secret(noise(77, 64));
+const WEEK_SECONDS = 7 * 86_400;
 const locked = () => new MemoryBucket({ isVersioned: true, hasLock: true, retention: { mode: 'COMPLIANCE', seconds: WEEK_SECONDS } });
 
 /** Whether a new machine restores with the old key, and with the new one. */
@@ -48,7 +49,8 @@ t.test('a run replaces any lost copies of the header', async (t) => {
 });
 
 t.test('a pool writes its header neither to an empty place nor into another backup', async (t) => {
-  const [{ backup }, { options, key }] = [await twoPoints(), await TestBackup.create()];
+  const { backup } = await twoPoints();
+const { options, key } = await TestBackup.create();
   for (const each of backup.bucket.keys('ostraka')) backup.bucket.objects.delete(each);
   await t.rejects(
     openRepository(options, key, async () => backup.bucket.client()),

@@ -54,7 +54,8 @@ async function backUp(backup: TestBackup, random: Random, sender: Outgoing): Pro
 
 /** Restores into a new pool, with an interruption. */
 async function restore(test: Test, store: Repository, random: Random, point: Point, path: readonly string[] = []) {
-  const [pool, sender] = [await openPool(test), await store.outgoing(point, path)];
+  const pool = await openPool(test);
+const sender = await store.outgoing(point, path);
   const all = await changesOf(sender);
   const options = { pool: TARGET, path: ['copy'], transfer: sender.transfer, from: 'any', promote: true } as const;
   const first = await pool.namespace.mirrors.incoming(options);

@@ -44,7 +44,8 @@ t.test('a store whose key slot was changed or removed is refused', async (t) => 
 });
 
 t.test('a prefix that holds something else is refused, and stays as it is', async (t) => {
-  const [other, { backup }] = [new MemoryBucket(), await twoPoints()];
+  const other = new MemoryBucket();
+const { backup } = await twoPoints();
   const { header } = await newRepositoryKey(backup.options, SECRET);
   const create = (bucket: MemoryBucket) => createRepository(backup.options, header, async () => bucket.client());
   t.equal(await headerOf(other), undefined);
@@ -80,8 +81,13 @@ t.test('no name, content, attribute or account reaches the store', async (t) => 
   const backup = await TestBackup.create();
   // Compression would hide a regular text by itself.
   const word = (seed: number): string => noise(seed, 12).toString('base64url');
-  const [directory, name, attribute, value, snapshot] = [word(1), word(2), word(3), word(4), word(5)];
-  const [content, accounts] = [noise(6, 5000), noise(7, 100)];
+  const directory = word(1);
+const name = word(2);
+const attribute = word(3);
+const value = word(4);
+const snapshot = word(5);
+  const content = noise(6, 5000);
+const accounts = noise(7, 100);
   const changes = [top(), node(2, directory, 'directory'), { kind: 'xattr', name: attribute, value: Buffer.from(value) } as const];
   await pump(await backup.open(), senderOf(transferOf(snapshot), [...changes, ...file(3, name, content, 2)]), { accounts });
   const { bucket, key } = backup;

@@ -35,14 +35,16 @@ export class MemoryBucket {
         key,
         versions.map((version) => ({ ...version })),
       );
-    [copy.nowSeconds, copy.#versions] = [this.nowSeconds, this.#versions];
+    copy.nowSeconds = this.nowSeconds;
+copy.#versions = this.#versions;
     return copy;
   }
 
   /** Changes one bit of an object in place. */
   rot(key: string, offset = -1): void {
     const version = must(this.objects.get(key)?.[0], key);
-    const content = (version.content = Buffer.from(version.content ?? ''));
+    const content = Buffer.from(version.content ?? '');
+version.content = content;
     const at = offset < 0 ? content.length + offset : offset;
     content.writeUInt8(content.readUInt8(at) ^ 1, at);
   }
@@ -74,7 +76,10 @@ export class MemoryBucket {
     const retainedUntilSeconds = content === undefined ? 0 : this.nowSeconds + (retention?.seconds ?? -1);
     const older = isVersioned ? (this.objects.get(key) ?? []) : [];
     if (content === undefined && !isVersioned) this.objects.delete(key);
-    else this.objects.set(key, [...older, { id: String(++this.#versions), content, retainedUntilSeconds }]);
+    else {
+this.#versions++;
+this.objects.set(key, [...older, { id: String(this.#versions), content, retainedUntilSeconds }]);
+}
   }
 
   /** Deletes the versions of a key that are not retained. Returns false if one is left. */

@@ -106,13 +106,16 @@ export const file = (id: number, name: string, content: Buffer, parent = TOP): C
 export function senderOf(transfer: Transfer, all: Iterable<Change>): Pick<Outgoing, 'transfer' | 'changes'> {
   async function* changes(from?: Position): AsyncGenerator<readonly Change[], void, undefined> {
     const resumption = new Resumption(from);
-    let [batch, bytes] = [[] as Change[], 0];
+    let batch: Change[] = [];
+let bytes = 0;
     for (const change of all) {
       if (isContent(change) ? change.offset < resumption.contentOffset : !resumption.needs(change)) continue;
       batch.push(change);
-      if ((bytes += change.kind === 'data' ? change.bytes : 256) < MiB) continue;
+      bytes += change.kind === 'data' ? change.bytes : 256;
+if (bytes < MiB) continue;
       yield batch;
-      [batch, bytes] = [[], 0];
+      batch = [];
+bytes = 0;
     }
     yield batch;
   }
@@ -137,7 +140,8 @@ export const digestOf = (content: Buffer): string => createHash('md5').update(co
 
 /** Returns the digest of each file of a point by its path. */
 export async function restored(store: Repository, point: Point, path?: readonly string[]): Promise<Record<string, string>> {
-  const [paths, files] = [new Map<number, string>(), new Map<string, Buffer>()];
+  const paths = new Map<number, string>();
+const files = new Map<string, Buffer>();
   let content = EMPTY;
   for await (const changes of (await store.outgoing(point, path)).changes())
     for (const change of changes)
@@ -167,7 +171,10 @@ export async function restoredAll(store: Repository): Promise<Record<string, Fil
  * rewrites that pack. "three" adds a file.
  */
 export const CONTENT = { a: noise(1, 100 * KiB), b: noise(2, 10 * KiB), c: noise(3, 40 * KiB), d: noise(4, 5 * KiB) };
-const [a, b, c, d] = [digestOf(CONTENT.a), digestOf(CONTENT.b), digestOf(CONTENT.c), digestOf(CONTENT.d)];
+const a = digestOf(CONTENT.a);
+const b = digestOf(CONTENT.b);
+const c = digestOf(CONTENT.c);
+const d = digestOf(CONTENT.d);
 export const FILES = { one: { a, b }, two: { b, c }, three: { b, c, d } };
 export const SENDERS = {
   one: senderOf(transferOf('one'), [top(), ...file(2, 'a', CONTENT.a), ...file(3, 'b', CONTENT.b)]),

@@ -71,8 +71,8 @@ export class TestSshd {
     await write(at('known_hosts'), `* ${await readFile(at('host.pub'), 'utf8')}`);
     await write(
       at('ssh_config'),
-      ...[`HostName ${address}`, `Port ${sshd.port}`, `IdentityFile ${at('user')}`, 'IdentitiesOnly yes', 'IdentityAgent none'],
-      ...[`UserKnownHostsFile ${at('known_hosts')}`, 'GlobalKnownHostsFile /dev/null', 'UpdateHostKeys no'],
+      `HostName ${address}`, `Port ${sshd.port}`, `IdentityFile ${at('user')}`, 'IdentitiesOnly yes', 'IdentityAgent none',
+      `UserKnownHostsFile ${at('known_hosts')}`, 'GlobalKnownHostsFile /dev/null', 'UpdateHostKeys no',
     );
     await write(at('client', 'ssh'), '#!/bin/sh', `exec /usr/bin/ssh -F ${shellWord(at('ssh_config'))} "$@"`);
     // A session must see the disks as the test has mounted them.
@@ -84,8 +84,8 @@ export class TestSshd {
     const variables = Object.entries(receiver).flatMap(([name, value]) => (/^OSTRAKA_\w+_DIR$/.test(name) ? [`${name}=${value}`] : []));
     await write(
       at('sshd_config'),
-      ...[`ListenAddress ${address}:${sshd.port}`, `HostKey ${at('host')}`, `AuthorizedKeysFile ${at('authorized_keys')}`, 'PidFile none'],
-      ...['StrictModes no', 'UsePAM no', 'AuthenticationMethods publickey', 'PermitUserRC no', 'DisableForwarding yes'],
+      `ListenAddress ${address}:${sshd.port}`, `HostKey ${at('host')}`, `AuthorizedKeysFile ${at('authorized_keys')}`, 'PidFile none',
+      'StrictModes no', 'UsePAM no', 'AuthenticationMethods publickey', 'PermitUserRC no', 'DisableForwarding yes',
       // With another HOME, the shell reads no start-up file of the user.
       `SetEnv ${[...variables, `HOME=${folder}`, `PATH=${at('server')}:/usr/bin:/bin:/usr/sbin:/sbin`].map((each) => `"${each}"`).join(' ')}`,
     );

@@ -19,7 +19,8 @@ const INTO = ['copy'];
 function damagedBytes(stream: Buffer, random: Random): Buffer {
   // Most of a stream is data, and its beginning has the most structure.
   const offset = () => random.below(Math.min(stream.length, [64, 1000, 20_000, Infinity][random.below(4)] ?? 0));
-  const [at, other] = [offset(), offset()];
+  const at = offset();
+const other = offset();
   const flipped = Buffer.from(stream);
   flipped[at] = (flipped[at] ?? 0) ^ (1 + random.below(255));
   return [
@@ -85,7 +86,8 @@ async function checkIndex({ index }: Pool): Promise<void> {
 
 async function fuzz(test: Test, seed: number, rounds: number): Promise<Set<string>> {
   const random = seededRandom(seed);
-  const [source, first] = [await openPool(test), await openPool(test)];
+  const source = await openPool(test);
+const first = await openPool(test);
   const history = await RandomHistory.open(source, random);
   for (const name of ['one', 'two']) {
     await history.run(100);
@@ -99,7 +101,8 @@ async function fuzz(test: Test, seed: number, rounds: number): Promise<Set<strin
   for (let round = 0; round < rounds; round++) {
     const pool = await openPool({ teardown: () => undefined }, { storage: first.storage.copy(), entries: first.log.entries, epoch: 2 });
     await pool.namespace.idle();
-    const [outside, before] = [await describeTree(pool.namespace, TOP), await describeTree(pool.namespace, INTO)];
+    const outside = await describeTree(pool.namespace, TOP);
+const before = await describeTree(pool.namespace, INTO);
     const [sender, path] = round % 3 === 0 ? [whole, ['new']] : [await outgoing(source, 'two', 'one', TOP), INTO];
     const changes = await changesOf(sender);
     const stream = encodeStream(sender.transfer, changes);

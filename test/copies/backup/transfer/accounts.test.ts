@@ -29,8 +29,10 @@ function populate(edit: AccountEdit): void {
 }
 
 async function open(test: Test) {
-  const [from, to] = [await openPool(test), await openPool(test)];
-  const [sender, accounts] = [from.namespace.objects.accounts, to.namespace.objects.accounts];
+  const from = await openPool(test);
+const to = await openPool(test);
+  const sender = from.namespace.objects.accounts;
+const accounts = to.namespace.objects.accounts;
   await sender.edit(populate);
   const carry = (bytes = exportAccounts(sender), source = SOURCE): Promise<string[]> =>
     importAccounts({ accounts, index: to.index }, source, bytes);

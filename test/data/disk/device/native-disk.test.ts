@@ -84,7 +84,8 @@ void t.test('I9: the lock names the process that has it', async (t) => {
 
 void t.test('the directory that was opened, not what its path leads to', async (t) => {
   const path = directoryOf(t);
-  const [here, away] = [join(path, 'here'), join(path, 'away')];
+  const here = join(path, 'here');
+const away = join(path, 'away');
   mkdirSync(here);
   const directory = await opened(t, here);
   await directory.identityStillAt(here);
@@ -141,13 +142,15 @@ void t.test('large reads and writes arrive complete', async (t) => {
 
 void t.test('a disk that hangs is left behind, the others go on', { timeout: 60_000 }, async (t) => {
   const path = directoryOf(t);
-  const [slow, good] = [join(path, 'slow'), join(path, 'good')];
+  const slow = join(path, 'slow');
+const good = join(path, 'good');
   mkdirSync(slow);
   mkdirSync(good);
   const fifo = join(path, 'fifo');
   spawnSync('mkfifo', [fifo]);
   const io = nativeIo();
-  const [stalled, fine] = [await opened(t, slow, 300), await opened(t, good)];
+  const stalled = await opened(t, slow, 300);
+const fine = await opened(t, good);
   await stalled.lock();
   const file = await stalled.open('file', { create: true, write: true });
   const hung = stalled.call('hang', undefined, undefined, (native, disk) => native.hangForTest(disk, fifo));

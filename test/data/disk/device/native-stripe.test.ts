@@ -49,7 +49,8 @@ async function subject(count: number, stallMs = 30_000): Promise<StripeSubject &
       if (!(file instanceof NativeFile)) throw new Error('native files');
       // One for each thread: the writer's open waits for its reader. Of two readers of one, that which comes late would wait for ever.
       const held = (['hangForTest', 'hangFetchesForTest'] as const).map((hang) => {
-        const fifo = join(root, `fifo${++fifos}`);
+        fifos++;
+const fifo = join(root, `fifo${fifos}`);
         spawnSync('mkfifo', [fifo]);
         file.directory.call('hang', undefined, undefined, (native, disk) => native[hang](disk, fifo)).catch(() => undefined);
         return fifo;
@@ -193,7 +194,8 @@ each('short tails: ISA-L hands columns under 64 bytes to functions that crash wi
   const random = seededRandom(12);
   let offset = 0;
   for (const bytes of [1, 5, 63, 64, 65, 4097, 3 * 4096 + 1, 4 * 4096 - 1]) {
-    const records = recordsOf(files, 11, (offset += 8192));
+    offset += 8192;
+const records = recordsOf(files, 11, offset);
     const data = Buffer.from(random.bytes(bytes));
     t.same(await io.store(geometry, data, records), []);
     const out = Buffer.alloc(bytes);

@@ -117,7 +117,8 @@ async function remakes(t: Test, { io, geometry, data, records, damage }: Stored)
     const rest = records.filter(({ shard }) => !lost.includes(shard));
     t.same(await io.remake(geometry, rest, only(elsewhere, ...lost)), { sources: [], targets: [], enough: true });
     for (const shard of lost) {
-      const [made, stored] = [elsewhere[shard], records[shard]];
+      const made = elsewhere[shard];
+const stored = records[shard];
       if (!made || !stored) throw new Error('a record');
       t.ok((await recordOf(made)).equals(await recordOf(stored)), `shard ${shard}, byte for byte`);
     }

@@ -12,7 +12,8 @@ process.env.AWS_EC2_METADATA_DISABLED = 'true';
 t.test('dangers are certain, and hidden settings are unknown', async (t) => {
   const none = { isVersioned: false, rules: undefined, lock: undefined, tiering: undefined, sample: undefined };
   const rule = (fields: Partial<LifecycleRule>) => ({ rules: [{ Status: 'Enabled' as const, ...fields }] });
-  const [Expiration, noncurrent] = [{ Days: 30 }, rule({ NoncurrentVersionExpiration: { NoncurrentDays: 1 } })];
+  const Expiration = { Days: 30 };
+const noncurrent = rule({ NoncurrentVersionExpiration: { NoncurrentDays: 1 } });
   const lock = { ObjectLockEnabled: 'Enabled', Rule: { DefaultRetention: { Days: 1 } } } as const;
   const cases: [Partial<BucketSettings>, ...certain: boolean[]][] = [
     [{}],
@@ -43,7 +44,8 @@ t.test('dangers are certain, and hidden settings are unknown', async (t) => {
 });
 
 t.test("a store's refusals and listings", async (t) => {
-  let [status, code] = [403, 'AccessDenied'];
+  let status = 403;
+let code = 'AccessDenied';
   const entry = (key: string, more: string): string =>
     `<Contents><Key>${key}</Key><LastModified>1970-01-01T00:00:05Z</LastModified><StorageClass>GLACIER</StorageClass>${more}</Contents>`;
   const server = createServer(({ url = '', headers }, response) => {
@@ -60,7 +62,8 @@ t.test("a store's refusals and listings", async (t) => {
     await client.risks?.(),
     [/lifecycle/, /Object Lock/].map((message) => ({ isCertain: false, message })),
   );
-  [status, code] = [501, 'NotImplemented'];
+  status = 501;
+code = 'NotImplemented';
   t.same(await client.risks?.(), []);
   t.match((await client.list({ prefix: '' })).objects, [{ modifiedMs: 5000, isArchived: true }, { isArchived: false }]);
 });

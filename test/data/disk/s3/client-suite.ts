@@ -12,7 +12,8 @@ export async function checkClient(t: Test, store: TestStore): Promise<void> {
     client.close();
   });
   for (const bytes of [0, 1000, 1_500_000]) {
-    const [key, data] = [`size/${bytes}`, randomBytes(bytes)];
+    const key = `size/${bytes}`;
+const data = randomBytes(bytes);
     await client.create(key, [data.subarray(0, 100), Buffer.alloc(0), data.subarray(100)]);
     await client.create(key, [data]);
     await t.rejects(client.create(key, [randomBytes(bytes || 1)]), { code: 'EEXIST' }, 'other content is refused');

@@ -157,7 +157,8 @@ await t.test('the trial of a store names what is unsuitable, and leaves nothing'
   const versioning = '<Status>Enabled</Status>';
   const rule = (prefix: string, action: string): string =>
     `<Rule><ID>r</ID><Status>Enabled</Status><Filter><Prefix>${prefix}</Prefix></Filter>${action}</Rule>`;
-  const [expiry, noncurrent] = ['<Expiration><Days>9</Days></Expiration>', '<NoncurrentVersionExpiration/>'];
+  const expiry = '<Expiration><Days>9</Days></Expiration>';
+const noncurrent = '<NoncurrentVersionExpiration/>';
   t.same(await trial(setting({ versioning, lifecycle: rule('other/', expiry) + rule('', noncurrent) })), []);
   const cases: [RegExp, Fault][] = [
     [/has versioning/, setting({ versioning })],

@@ -136,7 +136,7 @@ export class TestStore {
       HOME: this.folder,
       MINIO_ROOT_USER: this.credentials.accessKeyId,
       MINIO_ROOT_PASSWORD: this.credentials.secretAccessKey,
-      ...{ MINIO_UPDATE: 'off', MINIO_BROWSER: 'off', MINIO_CALLHOME_ENABLE: 'off', MINIO_CI_CD: '1' },
+      MINIO_UPDATE: 'off', MINIO_BROWSER: 'off', MINIO_CALLHOME_ENABLE: 'off', MINIO_CI_CD: '1',
     };
     spawn(command, [...rest, '--address', this.listen, '--quiet'], { env, stdio: 'ignore' }).unref();
     await until('MinIO serves', async () => (await fetch(`${this.endpoint}/minio/health/cluster`)).ok, 120_000);

@@ -37,7 +37,8 @@ function chunksByTheBook({ blob, codec }: Location, stored: Buffer): Buffer[] {
   const description = encrypted
     ? decrypt(key, trailer.subarray(16, 28), trailer.subarray(28), Buffer.concat([id, Buffer.of(codec)]))
     : trailer;
-  const [contentBytes, chunkBytes] = [description.readUInt32LE(0), 2 ** description.readUInt8(4)];
+  const contentBytes = description.readUInt32LE(0);
+const chunkBytes = 2 ** description.readUInt8(4);
   const chunks: Buffer[] = [];
   for (let index = 0, at = 0; index * chunkBytes < contentBytes; index++) {
     const compressed = (codec & 1) === 0 ? 0 : description.readUInt16LE(5 + 2 * index);

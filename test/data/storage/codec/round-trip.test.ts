@@ -99,7 +99,8 @@ void t.test('two pools with the same ids, epochs and master key use different ke
     const location = await rig.put(data);
     return { rig, location, stored: await firstBytes(rig, location) };
   };
-  const [one, other] = [await store(), await store()];
+  const one = await store();
+const other = await store();
   t.same([one.rig.poolId, one.location.blob], [other.rig.poolId, other.location.blob]);
   t.notSame(one.location.encoding, other.location.encoding);
   // The content is zeros, so the stored bytes are the key stream.

@@ -93,7 +93,8 @@ void t.test('a disk that goes offline with EIO: nothing to wait for, the record 
 
 void t.test('what nobody would ask for again is tried again after a sync; what is left at the end is said', async (t) => {
   const rig = await simulatedRig(shape);
-  const [first, second] = [await rig.put(rig.content(100 * KiB)), await rig.put(rig.content(100 * KiB))];
+  const first = await rig.put(rig.content(100 * KiB));
+const second = await rig.put(rig.content(100 * KiB));
   await rig.syncAll();
   rig.backend.medium(2).failNext('punch', 'ENOSPC', 2);
   await rig.storage.discard(first);
@@ -171,7 +172,8 @@ void t.test('the search: a disk that cannot be listed, opened or read ends with 
 
 void t.test('a segment of which a part cannot be read is not unlinked, however empty the rest of it is', async (t) => {
   const { rig, locations } = await withOldBlobs(2);
-  const [gone, kept] = [must(locations[0], 'a blob'), must(locations[1], 'another')];
+  const gone = must(locations[0], 'a blob');
+const kept = must(locations[1], 'another');
   const place = must(kept.shards[0], 'its shard');
   rig.backend.medium(place.disk).damageSectors(segmentPath(place.segment), place.offset, 512);
   t.equal((await search(rig)).code, 'EIO');

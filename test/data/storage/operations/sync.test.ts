@@ -53,7 +53,8 @@ for (const path of ['segments/', ''])
         const preallocate = file.preallocate.bind(file);
         file.preallocate = async (offset, bytes) => {
           const done = await preallocate(offset, bytes);
-          if (++grown !== 2) return done;
+          grown++;
+if (grown !== 2) return done;
           if (path === '') disk.syncDirectory = () => Promise.reject(new OperatingError('ENOSPC', 'no space for names'));
           else rig.backend.medium(1).failNext('sync', 'ENOSPC', 1, path);
           syncs.push(rig.storage.sync());

@@ -173,7 +173,8 @@ void t.test('a bounded number of stores at a time, first come first served', asy
   const counted: StripeIo = {
     store: async (geometry, data, ...rest) => {
       order.push(data.length);
-      most = Math.max(most, ++running);
+      running++;
+most = Math.max(most, running);
       const failures = await inner.store(geometry, data, ...rest);
       running--;
       return failures;

@@ -84,7 +84,8 @@ t.test('two at one time', async (t) => {
   async function* slowly(): AsyncGenerator<Buffer> {
     for await (const piece of pieces(50_000)) {
       yield piece;
-      await (second ??= writer.write({ disks: all, copies: 2, name: backupName(seconds + 1, 8), pieces: pieces(50_000), onFailure }));
+      second ??= writer.write({ disks: all, copies: 2, name: backupName(seconds + 1, 8), pieces: pieces(50_000), onFailure });
+await second;
     }
   }
   t.same(await writer.write({ disks: all, copies: 2, name, pieces: slowly(), onFailure }), all);

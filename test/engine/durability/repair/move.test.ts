@@ -142,7 +142,8 @@ t.test('a drain that is taken back once it was measured has not failed', async (
   rig.setState(3, 'draining');
   const context = new TestContext();
   context.checkpoint = async () => {
-    if (++context.checkpoints === 2) rig.setState(3, 'active');
+    context.checkpoints++;
+if (context.checkpoints === 2) rig.setState(3, 'active');
   };
   test.match(await new Drain(rig.options).run(context), { emptyDisks: [], movedShards: 0, leftShards: 0 });
 });

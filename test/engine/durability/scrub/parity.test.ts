@@ -103,7 +103,8 @@ class OneBlob {
       },
       isRepairing: () => {
         if (wanted) {
-          [wanted, healing] = [false, true];
+          wanted = false;
+healing = true;
           void this.heal().then(() => (healing = false));
         }
         return healing;

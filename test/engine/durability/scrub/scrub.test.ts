@@ -230,7 +230,8 @@ t.test('a scrub that is ended goes on where it was, and finds the same', async (
     }
     records.push(context.progress.doneItems);
     repairs.push(...made.repairs);
-    test.ok(++runs < 20);
+    runs++;
+test.ok(runs < 20);
   }
   test.ok(runs >= 3, `${runs} runs`);
   test.same([...new Set(repairs)].sort(), [...damaged].sort());

@@ -28,8 +28,8 @@ const INTO = ['copy'];
 const NOTHING = Buffer.alloc(0);
 const TIME = { seconds: 1_700_000_000, nanoseconds: 0 };
 const FILE: NodeAttributes = {
-  ...{ mode: S_IFREG | 0o644, uid: 0, gid: 0, rdev: 0, size: 0, atime: TIME, mtime: TIME, ctime: TIME, btime: TIME, flags: 0 },
-  ...{ lockedUntilMs: 0, version: 0, etag: 'e', storageClass: '', target: NOTHING, object: NOTHING, parts: NOTHING },
+  mode: S_IFREG | 0o644, uid: 0, gid: 0, rdev: 0, size: 0, atime: TIME, mtime: TIME, ctime: TIME, btime: TIME, flags: 0,
+  lockedUntilMs: 0, version: 0, etag: 'e', storageClass: '', target: NOTHING, object: NOTHING, parts: NOTHING,
 };
 const BUCKET: CarriedBucket = { name: 'photos', owner: '', createdSeconds: 0, madeDirectory: false, files: undefined, settings: new Map() };
 /** The receiver refuses this only when it reaches it, and must then undo what precedes it. */
@@ -45,8 +45,10 @@ const partsOf = (length: number, checksum: string): Buffer =>
 
 /** Returns a function that sends any changes to a mirror of an empty pool. It returns their refusal, after which nothing may differ. */
 async function openMirror(test: Test) {
-  const [source, target] = [await openPool(test), await openPool(test)];
-  let [states, held] = [0, 'first'];
+  const source = await openPool(test);
+const target = await openPool(test);
+  let states = 0;
+let held = 'first';
   await source.namespace.snapshots.create(held);
   await receiveStream(target, await streamOf(await outgoing(source, held)), INTO);
   const send = async (changes: Change[]): Promise<string> => {
@@ -142,7 +144,8 @@ t.test('an unfinished upload and a storage class are no obstacle to changes that
   await target.namespace.mkdir(await inoAt(target.namespace, ['there']), 'new', 0o755, root);
   await target.namespace.snapshots.create('back');
   const sender = await outgoing(target, 'back', 'common', ['there'], TARGET);
-  const [changes, top] = [await changesOf(sender), await inoAt(target.namespace, ['there'])];
+  const changes = await changesOf(sender);
+const top = await inoAt(target.namespace, ['there']);
   const receive = (more: Change[]) =>
     receiveStream(source, encodeStream(sender.transfer, [...changes, ...more]), [], { pool: SOURCE, adopt: true });
   await t.rejects(receive([{ kind: 'link', id: top, place: { kind: 'name', parent: top, name: 'loop' } }]), { code: 'EBADMSG' });

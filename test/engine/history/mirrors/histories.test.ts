@@ -46,7 +46,8 @@ class Receiving {
     const { entries } = this.pool.log;
     this.#entries = [...this.#entries, ...entries.slice(0, kept + this.random.below(entries.length - kept + 1))];
     await checkRows(indexAfter(this.#entries).index);
-    this.pool = await openPool(this.test, { storage, entries: this.#entries, epoch: ++this.#epoch });
+    this.#epoch++;
+this.pool = await openPool(this.test, { storage, entries: this.#entries, epoch: this.#epoch });
     await this.pool.namespace.idle();
   }
 
@@ -106,7 +107,8 @@ async function history(test: Test, seed: number): Promise<number> {
   }
 
   const { namespace } = target.pool;
-  const [top, copy] = [await inoAt(source.namespace, path), await inoAt(namespace, INTO)];
+  const top = await inoAt(source.namespace, path);
+const copy = await inoAt(namespace, INTO);
   for (const { snapshot, state } of (await namespace.mirrors.states(TARGET, INTO)).filter(({ isReceived }) => isReceived)) {
     const sent = await readTree(snapshots.tree(must(snapshots.get(state.name), state.name)), top);
     assertSameTree(comparable(await readTree(namespace.snapshots.tree(snapshot), copy)), comparable(sent));

@@ -62,7 +62,8 @@ export class RandomHistory {
     const bucket = this.#bucket();
     if (bucket !== undefined && this.random.below(4) > 0) return this.#inBucket(bucket);
     const { namespace, random, top } = this;
-    const [name, other] = [`dir-${random.below(4)}`, `dir-${random.below(4)}`];
+    const name = `dir-${random.below(4)}`;
+const other = `dir-${random.below(4)}`;
     const file = await namespace.metadataStore.dirent(top, this.#pick(LETTERS));
     const time = { seconds: random.below(2e9) - 1e8, nanoseconds: random.below(1e9) };
     const acl = Buffer.from(

@@ -11,13 +11,15 @@ const INTO = ['copy'];
 const retention = { mode: 'compliance', untilMs: Date.now() + 1e9 } as const;
 
 t.test('a whole copy keeps a retained file, and cannot remove, alter or unlock it', async (t) => {
-  const [source, target] = [await openPool(t), await openPool(t)];
+  const source = await openPool(t);
+const target = await openPool(t);
   const { namespace } = source;
   const tax = await writeFile(namespace, ROOT, 'tax', pattern(200_000, 1));
   await namespace.locker.set(tax, { parent: ROOT, name: 'tax' }, { retention });
   for (const name of ['one', 'two']) await namespace.snapshots.create(name);
   await receiveStream(target, await streamOf(await outgoing(source, 'one')), INTO);
-  const [sender, before] = [await outgoing(source, 'two'), await describeTree(target.namespace, INTO)];
+  const sender = await outgoing(source, 'two');
+const before = await describeTree(target.namespace, INTO);
   const changes = await changesOf(sender);
   const last = must(
     changes.findLast((change) => change.kind === 'data'),
@@ -49,7 +51,8 @@ t.test('a whole copy keeps a retained file, and cannot remove, alter or unlock i
 });
 
 t.test('a retained object may have become an older version', async (t) => {
-  const [source, target] = [await openPool(t), await openPool(t)];
+  const source = await openPool(t);
+const target = await openPool(t);
   const { objects, snapshots } = source.namespace;
   const versioning = { state: 'enabled', objectLock: true } as const;
   const rig = new BucketRig(source, objects, await objects.buckets.create({ name: 'vault', owner: 'main', creator: owner, versioning }));

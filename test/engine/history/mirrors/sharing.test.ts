@@ -18,7 +18,8 @@ const INTO = ['copy'];
 const SIZE = 3 * BLOB;
 
 async function copyRange({ namespace }: Pool, source: number, from: number, target: number, to: number, bytes: number): Promise<void> {
-  const [a, b] = [await namespace.open(source, O_RDWR, root), await namespace.open(target, O_RDWR, root)];
+  const a = await namespace.open(source, O_RDWR, root);
+const b = await namespace.open(target, O_RDWR, root);
   for (let at = 0; at < bytes;)
     at += await namespace.copyRange(
       { ino: source, handle: a, offset: from + at },
@@ -74,11 +75,15 @@ const assertCopy = async (target: Pool, source: Pool): Promise<void> =>
 
 /** `copy` sends the next state to a mirror and to a store, restores it from there, and returns the bytes of the three transfers. */
 async function openCopies(test: Test, every?: number) {
-  const [source, mirror, store] = [await openPool(test), await openPool(test), await (await TestBackup.create()).open()];
+  const source = await openPool(test);
+const mirror = await openPool(test);
+const store = await (await TestBackup.create()).open();
   let states = 0;
   const copy = async (compare = assertCopy) => {
-    await source.namespace.snapshots.create(`s${++states}`);
-    const [sender, restored] = [await outgoing(source, `s${states}`, `s${states - 1}`), await openPool(test)];
+    states++;
+await source.namespace.snapshots.create(`s${states}`);
+    const sender = await outgoing(source, `s${states}`, `s${states - 1}`);
+const restored = await openPool(test);
     const [point, uploaded] = await move(sender, () => store.incoming(sender.transfer), every);
     const download = await store.outgoing(point);
     const bytes = [await receive(mirror, sender, every), uploaded, await receive(restored, download, every)];
@@ -108,7 +113,9 @@ t.test('random copies of ranges arrive exactly', async (t) => {
     const files = [await writeFile(source.namespace, ROOT, 'first', noise(0, SIZE))];
     const any = (): number => must(files[random.below(files.length)], 'a file');
     for (let step = 1; step <= 32; step++) {
-      const [choice, from, to] = [random.below(8), any(), any()];
+      const choice = random.below(8);
+const from = any();
+const to = any();
       if (choice === 0) files.push(await writeFile(source.namespace, ROOT, `${random.below(9)}-${step}`, noise(step % 3, SIZE)));
       else if (choice === 1) files.push(await clone(source, from, `${random.below(9)}-${step}`));
       else if (choice === 2) await source.namespace.link(from, ROOT, `link-${step}`, root);
@@ -147,19 +154,22 @@ t.test('a shared range that cannot be read is lost in every file, and each is na
     for (const name of ['first', 'second']) await t.rejects(contentOf(namespace, await inoAt(namespace, [...INTO, name])), { code: 'EIO' });
   };
   await source.namespace.snapshots.create('intact');
-  const [intact, target] = [await outgoing(source, 'intact'), await openPool(t)];
+  const intact = await outgoing(source, 'intact');
+const target = await openPool(t);
   const changes = (await changesOf(intact, START, true)).map((each): Change => (each.kind === 'data' ? { ...each, kind: 'lost' } : each));
   await receiveStream(target, encodeStream(intact.transfer, changes), INTO);
   await assertLost(target);
 
-  const [blob, read] = [await blobOf(source, first), source.storage.read.bind(source.storage)];
+  const blob = await blobOf(source, first);
+const read = source.storage.read.bind(source.storage);
   source.storage.read = async (location, ...rest) => (location.blob === blob ? refuse('EIO', 'damaged') : read(location, ...rest));
   const { sender } = await copy(assertLost);
   t.same(new Set(sender.missing?.files.map(({ path }) => path.join())), new Set(['first', 'second']));
 });
 
 t.test('a share reaches only what the transfer has brought, and counts in a quota', async (t) => {
-  const [source, target] = [await openPool(t), await openPool(t)];
+  const source = await openPool(t);
+const target = await openPool(t);
   const second = await clone(source, await writeFile(source.namespace, ROOT, 'first', noise(1, SIZE)), 'second');
   await source.namespace.snapshots.create('one');
   const sender = await outgoing(source, 'one');

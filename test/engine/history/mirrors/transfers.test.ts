@@ -49,7 +49,8 @@ async function overwrite({ namespace }: Pool, ino: number, offset: number, data:
 
 /** Returns two pools. The target has the snapshot "one" of the source. */
 async function replicated(test: Test) {
-  const [source, target] = [await openPool(test), await openPool(test)];
+  const source = await openPool(test);
+const target = await openPool(test);
   const { namespace } = source;
   const dir = (await namespace.mkdir(ROOT, 'dir', 0o755, root)).ino;
   const big = await writeFile(namespace, dir, 'big', pattern(600_000, 1));
@@ -77,7 +78,8 @@ t.test('a sender reuses its buffers only for a caller that copies the data', asy
   const sender = await outgoing(source, 'one');
   const dataOf = (changes: readonly Change[]): Buffer[] => changes.flatMap((change) => (change.kind === 'data' ? [change.data] : []));
   t.ok(Buffer.concat(dataOf(await changesOf(sender))).equals(content), 'what a caller keeps stays intact');
-  const [copies, buffers] = [[] as Buffer[], new Set<ArrayBufferLike>()];
+  const copies: Buffer[] = [];
+const buffers = new Set<ArrayBufferLike>();
   for await (const changes of sender.changes(undefined, true)) {
     // The sender reads ahead meanwhile.
     await systemClock.yield();

@@ -96,7 +96,8 @@ async function history(test: Test, seed: number): Promise<number> {
     await settle();
     if (random.below(4) === 0) await namespace.packer.packAll();
     await collect(pool);
-    const [before, names] = [await stateOf(pool), [...expected.keys()]];
+    const before = await stateOf(pool);
+const names = [...expected.keys()];
     const name = names[random.below(names.length || 1)];
     if (name === undefined || random.below(4) === 0) {
       expected.set((await namespace.snapshots.create(`s${round}`)).name, before);
@@ -112,7 +113,8 @@ async function history(test: Test, seed: number): Promise<number> {
     rollbacks++;
   }
   for (const name of usesObjects ? [] : expected.keys()) {
-    const [saved, before] = [await readSnapshot(namespace, name), await readLive(namespace)];
+    const saved = await readSnapshot(namespace, name);
+const before = await readLive(namespace);
     const path = ['a', 'b', 'c', 'd', 'e'].find((each) =>
       [saved, before].every((tree) => isDirectory(tree.get(`/${each}`)?.attributes.mode ?? 0)),
     );

@@ -19,7 +19,8 @@ export async function rollBack(
   path = '',
   options: Partial<RollbackOptions> = {},
 ): Promise<Outcome> {
-  const [failures, omissions]: [string[], string[]] = [[], []];
+  const failures: string[] = [];
+const omissions: string[] = [];
   const present = `present-${namespace.snapshots.all().length}`;
   const progress = await namespace.rollbacks.run(must(namespace.snapshots.get(name), name), path === '' ? [] : path.split('/'), {
     presentName: present,

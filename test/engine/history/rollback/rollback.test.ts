@@ -18,8 +18,10 @@ const read = async (pool: Pool, path: string): Promise<string> => (await content
 void t.test('renamed entries move back with their inodes, and unchanged directories are not read', async (test) => {
   const pool = await openPool(test);
   const { namespace } = pool;
-  const [a, b] = [await mkdir(pool, ROOT, 'a'), await mkdir(pool, ROOT, 'b')];
-  const [x, y] = [await write(pool, a, 'x'), await write(pool, a, 'y')];
+  const a = await mkdir(pool, ROOT, 'a');
+const b = await mkdir(pool, ROOT, 'b');
+  const x = await write(pool, a, 'x');
+const y = await write(pool, a, 'y');
   for (let i = 0; i < 600; i++) await namespace.symlink(a, `link${i}`, Buffer.from('x'), root);
   await namespace.snapshots.create('s');
   const before = await stateOf(pool);
@@ -87,7 +89,8 @@ void t.test('newer files make room in a quota, and a lower quota is respected', 
   const pool = await openPool(test);
   const { namespace } = pool;
   const home = await mkdir(pool, ROOT, 'home');
-  const [a, z] = [await mkdir(pool, home, 'a'), await mkdir(pool, home, 'z')];
+  const a = await mkdir(pool, home, 'a');
+const z = await mkdir(pool, home, 'z');
   await namespace.quotas.set(home, { bytesMax: 10_000 });
   await namespace.quotas.settled();
   await writeFile(namespace, a, 'old', pattern(9000, 1));
@@ -150,7 +153,8 @@ void t.test('a pool that is full can be rolled back', async (test) => {
 });
 
 void t.test('a mirror is left alone, and a path in one is refused', async (test) => {
-  const [source, pool] = [await openPool(test), await openPool(test)];
+  const source = await openPool(test);
+const pool = await openPool(test);
   await write(source, await mkdir(source, ROOT, 'folder'), 'file');
   await source.namespace.snapshots.create('sent');
   await pool.namespace.snapshots.create('s');
@@ -165,7 +169,8 @@ void t.test('a mirror is left alone, and a path in one is refused', async (test)
 void t.test('a file that also has a name in a mirror stays, and the rest is rolled back', async (test) => {
   const pool = await openPool(test);
   const { namespace } = pool;
-  const [own, adopted] = [await mkdir(pool, ROOT, 'own'), await mkdir(pool, ROOT, 'adopted')];
+  const own = await mkdir(pool, ROOT, 'own');
+const adopted = await mkdir(pool, ROOT, 'adopted');
   const shared = await write(pool, adopted, 'a');
   await namespace.link(shared, own, 'a', root);
   await write(pool, own, 'b');

@@ -20,7 +20,8 @@ export async function checkDiff(differences: AsyncIterable<Difference>, before: 
   for await (const line of differences) {
     lines.push(line);
     const { change, type } = line;
-    const [path, from] = [pathOf(line.path), pathOf(line.from ?? line.path)];
+    const path = pathOf(line.path);
+const from = pathOf(line.from ?? line.path);
     const what = `${change} ${from} ${path}`;
     const file = must((change === 'added' ? after : tree).get(from), what);
     assert.equal(fileType(file.attributes.mode), type, what);

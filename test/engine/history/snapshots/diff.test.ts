@@ -23,7 +23,8 @@ async function changeName(namespace: PoolNamespace, random: Random): Promise<voi
       parent = found.ino;
     }
   };
-  const [{ parent, name, ino, isDir }, other] = [await place(), await place()];
+  const { parent, name, ino, isDir } = await place();
+const other = await place();
   const mkdir = () => namespace.mkdir(parent, name, 0o755, root);
   const rename = (exchange: boolean) => () => namespace.rename(parent, name, other.parent, other.name, { ...PLAIN, exchange });
   const remove = () => (isDir ? namespace.rmdir(parent, name) : namespace.unlink(parent, name));

@@ -29,7 +29,8 @@ async function history(test: Test, seed: number): Promise<number> {
 
   for (let step = 1; step <= 400; step++) {
     await changes.step();
-    const [event, name] = [random.below(60), anyName()];
+    const event = random.below(60);
+const name = anyName();
     if (event < 4) {
       await changes.flush();
       const { id } = await snapshots.create(`s${step}`);

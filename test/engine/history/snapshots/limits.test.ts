@@ -115,7 +115,8 @@ void t.test('the gaps between the ranges of snapshots that are being deleted are
   const pool = await openPool(test);
   const { namespace, index } = pool;
   const { metadataStore, snapshots } = namespace;
-  const [count, ranges] = [4, 100];
+  const count = 4;
+const ranges = 100;
   const data = pattern(2 * count * ranges, 1);
   const ino = await writeFile(namespace, ROOT, 'file', data);
   const oldest = await snapshots.create('oldest');

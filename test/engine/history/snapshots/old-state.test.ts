@@ -9,7 +9,8 @@ import { asReceiver, receiptOf, setMirror } from '../../namespace/mirror-rows.js
 import { readLive, type Tree } from './trees.js';
 
 const PLAIN = { noReplace: false, exchange: false };
-const [one, two] = [pattern(150_000, 1), pattern(900, 2)];
+const one = pattern(150_000, 1);
+const two = pattern(900, 2);
 
 const shown = (tree: Tree): unknown[] =>
   [...tree].map(([path, file]) => [path, { ...file, attributes: { ...file.attributes, provisional: undefined } }]);
@@ -20,7 +21,8 @@ async function changing(test: Test) {
   const { namespace } = pool;
   const top = (await namespace.mkdir(ROOT, 'top', 0o755, root)).ino;
   const inner = (await namespace.mkdir(top, 'inner', 0o755, root)).ino;
-  const [replaced, opened] = [await writeFile(namespace, inner, 'replaced', one), await writeFile(namespace, top, 'opened', one)];
+  const replaced = await writeFile(namespace, inner, 'replaced', one);
+const opened = await writeFile(namespace, top, 'opened', one);
   const kept = await writeFile(namespace, top, 'kept', two);
   await namespace.setxattr(replaced, 'user.a', Buffer.from('1'), 0, root);
   await namespace.symlink(top, 'link', Buffer.from('kept'), root);

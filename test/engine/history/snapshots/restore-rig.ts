@@ -12,7 +12,8 @@ export async function restore(
   path: string,
   { to = path, ...options }: RestoreOptions & { readonly to?: string } = {},
 ): Promise<RestoreProgress & { omissions: string[]; reasons: string }> {
-  const [omissions, reasons]: [string[], string[]] = [[], []];
+  const omissions: string[] = [];
+const reasons: string[] = [];
   const progress = await namespace.snapshots.restore(must(namespace.snapshots.get('s'), 'the snapshot'), namesOf(path), namesOf(to), {
     onOmission: ({ kind, path: at, reason }) => {
       omissions.push(`${kind} /${at.join('/')}`);

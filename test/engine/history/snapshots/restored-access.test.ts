@@ -8,7 +8,12 @@ import { openPool, ROOT, root, writeFile, type Pool, type Test } from '../../nam
 import { BucketRig } from '../../objects/fixture.js';
 import { inoAt, restore } from './restore-rig.js';
 
-const [OWNER, USER, OWNING_GROUP, GROUP, MASK, OTHER] = [0x01, 0x02, 0x04, 0x08, 0x10, 0x20];
+const OWNER = 0x01;
+const USER = 0x02;
+const OWNING_GROUP = 0x04;
+const GROUP = 0x08;
+const MASK = 0x10;
+const OTHER = 0x20;
 const aclOf = (...entries: number[][]): Acl => entries.map(([tag = 0, permissions = 0, id = 0]) => ({ tag, permissions, id }));
 const withUser = (permissions: number): Buffer =>
   encodeAcl(aclOf([OWNER, 7], [USER, permissions, 7], [OWNING_GROUP, 5], [MASK, 7], [OTHER, 0]));
@@ -113,7 +118,8 @@ void t.test('an S3 ACL comes back only if the object still has it', async (test)
 
 function randomAcl(random: Random): Acl {
   const named = (tag: number): number[][] => [1, 2].flatMap((id) => (random.below(3) === 0 ? [[tag, random.below(8), id]] : []));
-  const [users, groups] = [named(USER), named(GROUP)];
+  const users = named(USER);
+const groups = named(GROUP);
   const mask = users.length + groups.length > 0 ? [[MASK, random.below(8)]] : [];
   return aclOf([OWNER, 7], ...users, [OWNING_GROUP, random.below(8)], ...groups, ...mask, [OTHER, random.below(8)]);
 }

@@ -215,7 +215,8 @@ void t.test('a bucket keeps its present settings, and a deleted one comes back w
   const { pool, store, bucket } = await BucketRig.open(test);
   const user = { name: 'main', ...owner, policies: [], groups: [], disabled: false };
   await store.accounts.edit((accounts) => accounts.putUser(user));
-  const [allow, deny] = [{ Effect: 'Allow' }, { Effect: 'Deny' }];
+  const allow = { Effect: 'Allow' };
+const deny = { Effect: 'Deny' };
   const settings = { policy: JSON.stringify({ Statement: [allow, deny] }), acl: 'public', tags: 'a=b' };
   for (const [name, value] of Object.entries(settings)) await store.buckets.configure(bucket, name, value);
   await pool.namespace.snapshots.create('s');
@@ -279,7 +280,8 @@ void t.test('a deleted directory gets its quota and its classes back, and an exi
   await namespace.rmdir(ROOT, 'top');
   test.same((await restore(pool, 'top')).omissions, []);
   await namespace.quotas.settled();
-  const [folder, file] = [await inoAt(pool, 'top'), await inoAt(pool, 'top/cold')];
+  const folder = await inoAt(pool, 'top');
+const file = await inoAt(pool, 'top/cold');
   test.match(namespace.metadataStore.quotas.get(folder), { bytesMax: 5000, usedBytes: 10 });
   test.same([await classNameOf(rig, folder), await classNameOf(rig, file)], ['STANDARD', 'ARCHIVE']);
 });

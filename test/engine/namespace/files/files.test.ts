@@ -339,7 +339,8 @@ t.test('attributes that are there already are not written again', async (test) =
   test.equal(await written({ uid: 5, gid: 6, ctime }), 0);
   const tick = { seconds: later.seconds, nanoseconds: 5 };
   for (const change of [{ mode: 0o755 }, { uid: 5 }, { gid: 6 }, { mtime }]) {
-    test.equal(await written({ ...change, ctime: { ...tick, nanoseconds: ++tick.nanoseconds } }), 1, 'its change time is another one');
+    tick.nanoseconds++;
+test.equal(await written({ ...change, ctime: { ...tick, nanoseconds: tick.nanoseconds } }), 1, 'its change time is another one');
     test.equal((await namespace.getattr(ino)).ctime.nanoseconds, tick.nanoseconds);
   }
   test.equal(await written({ mode: 0o700, ctime: tick }), 1);

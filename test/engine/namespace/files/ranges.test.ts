@@ -273,7 +273,8 @@ t.test('durability=close: a hole is durable when close returns', async (t) => {
   // Another caller's flush finishes between this operation's two transactions, the one for the times and the one for the hole.
   log.append = (payload) => {
     const position = append(payload);
-    if (++appends === 1) log.flush();
+    appends++;
+if (appends === 1) log.flush();
     return position;
   };
   await namespace.allocate(ino, handle, 0, 8192, { keepSize: true, punch: true, zero: false }, root);

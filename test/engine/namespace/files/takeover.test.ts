@@ -64,11 +64,9 @@ t.test('what is open goes on', async (t) => {
   const { namespace } = pool;
   const named = await writeFile(namespace, ROOT, 'named', pattern(5000, 1));
   const gone = await writeFile(namespace, ROOT, 'gone', pattern(5000, 2));
-  const [reader, first, second] = [
-    await namespace.open(named, O_RDONLY, root),
-    await namespace.open(gone, O_RDWR, root),
-    await namespace.open(gone, O_RDONLY, root),
-  ];
+  const reader = await namespace.open(named, O_RDONLY, root);
+const first = await namespace.open(gone, O_RDWR, root);
+const second = await namespace.open(gone, O_RDONLY, root);
   await namespace.unlink(ROOT, 'gone');
   const files = [opened(named, reader, false), opened(gone, first), opened(gone, second, false), opened(4711, 9)];
   // This stands for a process's working directory.
@@ -131,7 +129,8 @@ t.test('a log that went on after a loss, without a handle that only has it open 
   const pool = await openPool(t, { unsaved, clock });
   const { namespace, storage } = pool;
   const ino = await writeFile(namespace, ROOT, 'log', pattern(1000, 1));
-  const [writer, idle] = [await namespace.open(ino, O_RDWR, root), await namespace.open(ino, O_RDWR, root)];
+  const writer = await namespace.open(ino, O_RDWR, root);
+const idle = await namespace.open(ino, O_RDWR, root);
   storage.failStores = { count: 1, code: 'EIO' };
   await namespace.write(ino, writer, 1000, pattern(30_000, 2), root);
   t.equal(await codeOf(() => namespace.fsync(ino, writer)), 'EIO');
@@ -165,7 +164,8 @@ t.test('a writer that got an error and continued can still continue', async (t) 
 });
 
 t.test('fsync says that data is lost, even if the error was already reported, from the next process too', async (t) => {
-  const [unsaved, written] = [newTable(), newTable()];
+  const unsaved = newTable();
+const written = newTable();
   const pool = await openPool(t, { unsaved, written });
   const { namespace, storage } = pool;
   const ino = await writeFile(namespace, ROOT, 'f', pattern(100_000, 1));
@@ -183,7 +183,8 @@ t.test('fsync says that data is lost, even if the error was already reported, fr
 });
 
 t.test('a write that is refused while another one is being committed', async (t) => {
-  const [unsaved, written] = [newTable(), newTable()];
+  const unsaved = newTable();
+const written = newTable();
   const { namespace, storage } = await openPool(t, { unsaved, written });
   const ino = await writeFile(namespace, ROOT, 'f', pattern(1000, 1));
   const handle = await namespace.open(ino, O_RDWR, root);
@@ -264,7 +265,8 @@ t.test(`what the kernel still has is restored, ${SEEDS} histories`, async (t) =>
   let told = 0;
   for (let seed = 1; seed <= SEEDS; seed++) {
     const random = seededRandom(seed);
-    const [unsaved, written] = [newTable(), newTable()];
+    const unsaved = newTable();
+const written = newTable();
     const { pool, files, seen } = await history(t, random, unsaved, written);
     let noted = new Set<Ino>();
     const restored = new Set<Ino>();
@@ -345,7 +347,8 @@ t.test(`what is noted, or finds no place, goes with what it is about, ${SEEDS} h
 });
 
 t.test('what is written again keeps the time that somebody gave it', async (t) => {
-  const [unsaved, written] = [newTable(), newTable()];
+  const unsaved = newTable();
+const written = newTable();
   const first = await openPool(t, { unsaved, written });
   const { attributes, handle } = await first.namespace.create(ROOT, 'f', 0o644, O_RDWR, root);
   const { ino } = attributes;
@@ -371,7 +374,8 @@ t.test('what is written again keeps the time that somebody gave it', async (t) =
 
 t.test('a restore that comes to nothing leaves the last committed version', async (t) => {
   for (const slowMs of [0, 100]) {
-    const [unsaved, written] = [newTable(), newTable()];
+    const unsaved = newTable();
+const written = newTable();
     const first = await openPool(t, { unsaved, written });
     const old = pattern(50_000, 1);
     const ino = await writeFile(first.namespace, ROOT, 'f', old);
@@ -408,7 +412,8 @@ t.test('a restore that comes to nothing leaves the last committed version', asyn
 
 for (const inFlight of [false, true])
   t.test(`a file is cut, and grows sparsely, ${inFlight ? 'while' : 'before'} what was written is committed`, async (t) => {
-    const [unsaved, written] = [newTable(), newTable()];
+    const unsaved = newTable();
+const written = newTable();
     const pool = await openPool(t, { unsaved, written });
     const { namespace, storage } = pool;
     const ino = await writeFile(namespace, ROOT, 'f', pattern(1000, 1));

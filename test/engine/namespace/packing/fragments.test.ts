@@ -233,7 +233,8 @@ t.test('nothing is left of a window when the packer reaches it', async (test) =>
       scan: async (range) => {
         // The first ones count what there is.
         const rows = await index.scan(range);
-        if (++scans === 1) await act();
+        scans++;
+if (scans === 1) await act();
         // An endless scan would block the event loop.
         if (scans > 1000) throw new Error('it looks for ever');
         return rows;
@@ -307,7 +308,8 @@ t.test('writes between any two steps stay', async (test) => {
     let act = (): Promise<void> => Promise.resolve();
     const clock = over(systemClock, {
       yield: async () => {
-        if (--left === 0) await act();
+        left--;
+if (left === 0) await act();
         await systemClock.yield();
       },
     });
@@ -393,7 +395,8 @@ t.test('what is known of a file is forgotten while it is looked through: all of 
       over(index, {
         scan: (range) => {
           // As a copy into it does, and small extents of many other files.
-          if (++scans === after) pool.namespace.packer.noteCopied(ino, 0);
+          scans++;
+if (scans === after) pool.namespace.packer.noteCopied(ino, 0);
           return index.scan(range);
         },
       });

@@ -174,7 +174,8 @@ t.test('a reader that gave up does not keep others from reading ahead for ever',
 });
 
 t.test('eight readers of busy disks get runs of blobs, and the disks only a few reads at a time', async (t) => {
-  const [blobBytes, blobs] = [MiB / 2, 32];
+  const blobBytes = MiB / 2;
+const blobs = 32;
   const inner = new MemoryStorage(blobBytes);
   const asked: number[] = [];
   const waiting: (() => void)[] = [];

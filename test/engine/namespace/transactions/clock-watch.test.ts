@@ -29,7 +29,8 @@ for (const wrongDays of [-120, 365])
     time.wrongDays = wrongDays;
     t.ok(watch.doubt());
     time.days += 10;
-    const [host, untilMs] = [{ pool: rig.pool as never }, Date.now() + 1000 * DAY_MS];
+    const host = { pool: rig.pool as never };
+const untilMs = Date.now() + 1000 * DAY_MS;
     const locks: (() => Promise<unknown>)[] = [
       () => rig.put('a'),
       () => askHost(host, { verb: 'snapshot-hold', name: 's', until: Math.floor(untilMs / 1000) }),

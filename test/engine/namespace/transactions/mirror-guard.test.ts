@@ -19,11 +19,13 @@ async function withMirror(test: Test) {
   const pool = await openPool(test);
   const { namespace } = pool;
   const mkdir = async (parent: number, name: string): Promise<number> => (await namespace.mkdir(parent, name, 0o755, root)).ino;
-  const [above, outside] = [await mkdir(ROOT, 'above'), await mkdir(ROOT, 'outside')];
+  const above = await mkdir(ROOT, 'above');
+const outside = await mkdir(ROOT, 'outside');
   const top = await mkdir(above, 'top');
   const inner = await mkdir(top, 'inner');
   await mkdir(inner, 'empty');
-  const [file, shared] = [await writeFile(namespace, inner, 'file', data), await writeFile(namespace, top, 'shared', pattern(3000, 2))];
+  const file = await writeFile(namespace, inner, 'file', data);
+const shared = await writeFile(namespace, top, 'shared', pattern(3000, 2));
   await writeFile(namespace, top, 'small', pattern(3000, 3));
   const other = await writeFile(namespace, outside, 'other', data);
   await namespace.link(shared, outside, 'shared', root);

@@ -223,8 +223,10 @@ for (const late of [false, true])
 
 t.test('a rename says which directories have another parent', async (test) => {
   const { namespace } = await openPool(test);
-  const [a, b] = [await namespace.mkdir(ROOT, 'a', 0o755, root), await namespace.mkdir(ROOT, 'b', 0o755, root)];
-  const [inA, inB] = [await namespace.mkdir(a.ino, 'x', 0o755, root), await namespace.mkdir(b.ino, 'x', 0o755, root)];
+  const a = await namespace.mkdir(ROOT, 'a', 0o755, root);
+const b = await namespace.mkdir(ROOT, 'b', 0o755, root);
+  const inA = await namespace.mkdir(a.ino, 'x', 0o755, root);
+const inB = await namespace.mkdir(b.ino, 'x', 0o755, root);
   await writeFile(namespace, a.ino, 'file', Buffer.from('1'));
   const exchange = { noReplace: false, exchange: true };
   test.same(await namespace.rename(ROOT, 'b', ROOT, 'c', none, root), [], 'it is where it was');

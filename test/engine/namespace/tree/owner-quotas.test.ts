@@ -87,8 +87,10 @@ t.test('a write fails at once if unwritten data takes the room, and at close if 
   const pool = await openPool(t);
   const { namespace } = pool;
   await limit(pool, 'gid:100', { bytesMax: 5000 });
-  const [a, b] = [await file(pool, 'a', 0), await file(pool, 'b', 0)];
-  const [first, second] = [await namespace.open(a, O_WRONLY, ann), await namespace.open(b, O_WRONLY, ann)];
+  const a = await file(pool, 'a', 0);
+const b = await file(pool, 'b', 0);
+  const first = await namespace.open(a, O_WRONLY, ann);
+const second = await namespace.open(b, O_WRONLY, ann);
   await namespace.write(a, first, 0, pattern(4000, 1), ann);
   t.equal(await codeOf(() => namespace.write(b, second, 0, pattern(1001, 1), ann)), 'EDQUOT');
   await namespace.flush(a, first);
@@ -104,7 +106,8 @@ t.test('a write fails at once if unwritten data takes the room, and at close if 
 t.test('the count is right under concurrent changes, and continues after a crash at any point', async (t) => {
   const pool = await openPool(t);
   const { namespace } = pool;
-  const [random, inos] = [seededRandom(5), new Array<Ino>()];
+  const random = seededRandom(5);
+const inos = new Array<Ino>();
   for (let at = 0; at < 800; at++) inos.push(await file(pool, `f${at}`, at % 5, at % 2 === 0 ? ann : root));
   const first = pool.log.entries.length;
   const { rows } = namespace.metadataStore.ownerQuotas;
@@ -213,7 +216,8 @@ t.test('a snapshot does not count, and a restored file counts for its writer if 
 });
 
 t.test('the usage of other partitions counts, and stays while they do not answer', async (t) => {
-  const [here, there] = [await openPool(t), await openPool(t)];
+  const here = await openPool(t);
+const there = await openPool(t);
   for (const pool of [here, there]) await limit(pool, 'uid:1000', { bytesMax: 5000 });
   await file(there, 'a', 4000);
   const rounds: (() => void)[] = [];

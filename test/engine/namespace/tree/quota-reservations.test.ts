@@ -15,7 +15,8 @@ t.test('a write is refused early also while what fills the quota waits for room 
   const pool = await openPool(test);
   const { namespace, log } = pool;
   const dir = await limited(pool, ROOT, 'dir', 1000);
-  const [first, second] = [await namespace.create(dir, 'a', 0o644, O_RDWR, root), await namespace.create(dir, 'b', 0o644, O_RDWR, root)];
+  const first = await namespace.create(dir, 'a', 0o644, O_RDWR, root);
+const second = await namespace.create(dir, 'b', 0o644, O_RDWR, root);
   const write = ({ attributes, handle }: typeof first, bytes: number): Promise<string> =>
     codeOf(() => namespace.write(attributes.ino, handle, 0, pattern(bytes, 1), root));
   test.equal(await write(first, 900), 'none');

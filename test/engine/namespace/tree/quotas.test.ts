@@ -250,7 +250,8 @@ t.test('quotas within quotas: all of them count, each limits', async (test) => {
 t.test('renames and links between quotas', async (test) => {
   const pool = await openPool(test);
   const { namespace } = pool;
-  const [a, b] = [await mkdir(pool, ROOT, 'a'), await mkdir(pool, ROOT, 'b')];
+  const a = await mkdir(pool, ROOT, 'a');
+const b = await mkdir(pool, ROOT, 'b');
   await set(pool, a, 1000, 100_000);
   await set(pool, b, 1000, 100_000);
   const file = await writeFile(namespace, a, 'file', pattern(3000, 1));
@@ -330,8 +331,10 @@ t.test('renames and links between quotas', async (test) => {
 t.test('a file with a name in another quota is renamed where it is', async (test) => {
   const pool = await openPool(test);
   const { namespace } = pool;
-  const [a, b] = [await mkdir(pool, ROOT, 'a'), await mkdir(pool, ROOT, 'b')];
-  const [inA, ino] = [await mkdir(pool, a, 'deep'), await writeFile(namespace, a, 'f', pattern(100, 1))];
+  const a = await mkdir(pool, ROOT, 'a');
+const b = await mkdir(pool, ROOT, 'b');
+  const inA = await mkdir(pool, a, 'deep');
+const ino = await writeFile(namespace, a, 'f', pattern(100, 1));
   await namespace.link(ino, b, 'f', root);
   await set(pool, b, 10);
   test.same(used(pool, b), [2, 100], 'it counts there');
@@ -345,7 +348,8 @@ t.test('a file with a name in another quota is renamed where it is', async (test
 t.test('a file whose name below a quota went counts there until the one that it has left is renamed', async (test) => {
   const pool = await openPool(test);
   const { namespace } = pool;
-  const [a, b] = [await mkdir(pool, ROOT, 'a'), await mkdir(pool, ROOT, 'b')];
+  const a = await mkdir(pool, ROOT, 'a');
+const b = await mkdir(pool, ROOT, 'b');
   await namespace.link(await writeFile(namespace, a, 'f', pattern(100, 1)), b, 'f', root);
   await set(pool, b, 10);
   await namespace.unlink(b, 'f', root);
@@ -368,7 +372,8 @@ t.test('a tree that is there is counted while it is used; a crash at any point g
   // Meanwhile files come, go, and move between what is counted and what is not.
   const random = seededRandom(7);
   for (let i = 0; namespace.metadataStore.quotas.get(dir)?.state === 'counting'; i++) {
-    const [from, to] = [folders[random.below(folders.length)] ?? dir, folders[random.below(folders.length)] ?? dir];
+    const from = folders[random.below(folders.length)] ?? dir;
+const to = folders[random.below(folders.length)] ?? dir;
     await writeFile(namespace, from, `new${i}`, pattern(10, i));
     await codeOf(() => namespace.rename(from, `new${i}`, to, `moved${i}`, plain, root));
     await codeOf(() => namespace.rename(from, `n${i}`, ROOT, `out${i}`, plain, root));

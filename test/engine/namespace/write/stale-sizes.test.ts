@@ -103,7 +103,8 @@ t.test('a program that only has a log open for writing does not block it, and ge
   const clock = { ...systemClock, monotonicMs: () => systemClock.monotonicMs() + laterMs };
   const { namespace, storage } = await openPool(test, { clock });
   const ino = await writeFile(namespace, ROOT, 'log', OLD);
-  const [writer, idle] = [await namespace.open(ino, O_RDWR, root), await namespace.open(ino, O_RDWR, root)];
+  const writer = await namespace.open(ino, O_RDWR, root);
+const idle = await namespace.open(ino, O_RDWR, root);
   const append = async (at: number, line: string): Promise<string> => {
     await namespace.write(ino, writer, at, Buffer.from(line), root);
     return codeOf(() => namespace.fsync(ino, writer));

@@ -11,7 +11,9 @@ async function linked(test: Test, clock: Clock = systemClock): Promise<Pool & { 
   const pool = await openPool(test, { clock });
   const { namespace } = pool;
   const mkdir = async (parent: number, name: string) => (await namespace.mkdir(parent, name, 0o755, root)).ino;
-  const [monday, tuesday, other] = [await mkdir(ROOT, 'monday'), await mkdir(ROOT, 'tuesday'), await mkdir(ROOT, 'other')];
+  const monday = await mkdir(ROOT, 'monday');
+const tuesday = await mkdir(ROOT, 'tuesday');
+const other = await mkdir(ROOT, 'other');
   for (let at = 0; at < 300; at++) for (const parent of [tuesday, other]) await namespace.mknod(parent, `${at}`, 0o644, 0, root);
   const { ino: file } = await namespace.mknod(await mkdir(monday, 'deep'), 'file', 0o644, 0, root);
   await namespace.link(file, await mkdir(tuesday, 'deep'), 'file', root);

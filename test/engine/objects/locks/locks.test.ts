@@ -61,7 +61,8 @@ async function tree(test: Test): Promise<Pool & { a: Ino; b: Ino; file: Ino; oth
   const { namespace } = pool;
   const a = (await namespace.mkdir(ROOT, 'a', 0o755, root)).ino;
   const b = (await namespace.mkdir(a, 'b', 0o755, root)).ino;
-  const [file, other] = [await writeFile(namespace, b, 'file', data), await writeFile(namespace, b, 'other', data)];
+  const file = await writeFile(namespace, b, 'file', data);
+const other = await writeFile(namespace, b, 'other', data);
   await namespace.setxattr(file, 'user.old', Buffer.from('1'), 0, root);
   return { ...pool, a, b, file, other, advance: (days) => (aheadSeconds += days * 86_400) };
 }
@@ -78,7 +79,8 @@ for (const [kind, lock] of Object.entries(LOCKS))
   t.test(`${kind}: every change fails, also through an earlier handle, until the lock ends`, async (t) => {
     const pool = await tree(t);
     const { namespace, a, b, file, other } = pool;
-    const [handle, source] = [await namespace.open(file, O_RDWR, root), await namespace.open(other, O_RDONLY, root)];
+    const handle = await namespace.open(file, O_RDWR, root);
+const source = await namespace.open(other, O_RDONLY, root);
     await namespace.locker.set(file, undefined, lock);
     const before = await namespace.getattr(file);
     const changes: Record<string, () => unknown> = {
@@ -152,7 +154,8 @@ t.test("retention follows S3's rules", async (t) => {
 
 t.test('writes before the lock are kept; later pages are dropped, and only their writer gets the error', async (t) => {
   const { namespace, file, invalidated } = await tree(t);
-  const [writer, reader] = [await namespace.open(file, O_RDWR, root), await namespace.open(file, O_RDONLY, root)];
+  const writer = await namespace.open(file, O_RDWR, root);
+const reader = await namespace.open(file, O_RDONLY, root);
   await namespace.write(file, writer, 0, Buffer.from('in the daemon'), kernel);
   const flushKernel = async (): Promise<void> => {
     t.equal(await codeOf(() => namespace.getattr(file, writer)), 'EPERM', 'no new write gets into the cache');

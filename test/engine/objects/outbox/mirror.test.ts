@@ -36,7 +36,8 @@ for (let seed = 1; seed <= SEEDS; seed++)
     for (let step = 0; step < 60; step++) {
       const all = await pathsOf(rig);
       const directories = all.flatMap(({ path, isDir }) => (isDir ? path : []));
-      const [files, inner] = [all.flatMap(({ path, isDir }) => (isDir ? [] : path)), directories.filter((path) => path.includes('/'))];
+      const files = all.flatMap(({ path, isDir }) => (isDir ? [] : path));
+const inner = directories.filter((path) => path.includes('/'));
       const fresh = `${pick(directories)}/${pick(['a', 'b', 'c'])}`;
       const key = pick([...files, fresh]).replace(/^\w+\//, '');
       const change = pick<() => Promise<unknown>>([

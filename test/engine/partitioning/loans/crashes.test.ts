@@ -31,7 +31,8 @@ class World {
 
   /** Starts a leader with all durable entries of the last one, and some of the others. */
   async lead(partition: number): Promise<void> {
-    const [old, entries] = [this.pools[partition], must(this.#entries[partition], 'a log')];
+    const old = this.pools[partition];
+const entries = must(this.#entries[partition], 'a log');
     if (old !== undefined) {
       const { log } = old;
       const kept = log.durablePosition + this.random.below(log.head.position - log.durablePosition + 1);
@@ -39,7 +40,8 @@ class World {
       log.durable = async (position) => (position > log.durablePosition ? refuse('ESTALE', 'replaced') : undefined);
       this.stale.push(old);
     }
-    const settings = { entries, epoch: ++this.#epoch, settings: { readCacheBytesMax: 1 }, ...(old && { storage: old.storage }) };
+    this.#epoch++;
+const settings = { entries, epoch: this.#epoch, settings: { readCacheBytesMax: 1 }, ...(old && { storage: old.storage }) };
     this.pools[partition] = await openPool({ teardown: () => undefined }, settings);
     await this.pool(partition).namespace.idle();
     connectLoans(this.pools, this.#network);
@@ -49,7 +51,10 @@ class World {
     if (this.isCalm || (name !== 'update' && name !== 'origins')) return deliver();
     const fault = async (): Promise<void> => {
       const dice = this.random.below(24);
-      if (dice < 2) await (this.#leading = this.#leading.then(() => this.lead(dice === 0 ? from : to)));
+      if (dice < 2) {
+this.#leading = this.#leading.then(() => this.lead(dice === 0 ? from : to));
+await this.#leading;
+}
       else if (dice < 4) throw new OperatingError('ENOTCONN', 'lost');
     };
     if (name === 'update') this.late.push(deliver);
@@ -68,7 +73,8 @@ class World {
   async step(name: string): Promise<void> {
     const { random } = this;
     const pick = <T>(all: readonly T[]): T | undefined => all[random.below(Math.max(1, all.length))];
-    const [dice, partition] = [random.below(16), random.below(3)];
+    const dice = random.below(16);
+const partition = random.below(3);
     const pool = this.pool(partition);
     const present: World['files'] = [];
     for (const each of this.files) if (await this.exists(each)) present.push(each);

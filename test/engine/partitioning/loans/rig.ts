@@ -54,7 +54,8 @@ export const readFile = async (pool: Partition, name: string): Promise<Buffer> =
 
 /** Gives partition `to` a file with the extents of one in partition `from`, as a move does. Returns the lenders. */
 export async function shareFile(pools: readonly Partition[], from: number, to: number, name: string, newName = name): Promise<number[]> {
-  const [source, target] = [must(pools[from], 'the source').namespace, must(pools[to], 'the target').namespace];
+  const source = must(pools[from], 'the source').namespace;
+const target = must(pools[to], 'the target').namespace;
   const sourceIno = await inoOf({ namespace: source }, name);
   const { value: file } = await source.metadataStore.change(async (change) => {
     const row = must(await change.inode(sourceIno), 'the file exists');

@@ -33,7 +33,8 @@ async function filled(t: Test): Promise<Filled> {
   const rig = await openRig(t, true);
   const { namespace } = rig;
   const gone = (await namespace.mkdir(ROOT, 'gone', S_IFDIR | 0o755, root)).ino;
-  const [changed, deleted] = [await writeFile(namespace, ROOT, 'changed', data), await writeFile(namespace, gone, 'x', pattern(70_000, 2))];
+  const changed = await writeFile(namespace, ROOT, 'changed', data);
+const deleted = await writeFile(namespace, gone, 'x', pattern(70_000, 2));
   const live = [changed, await writeFile(namespace, ROOT, 'locked', pattern(9000, 3))];
   for (let at = 0; at < 6; at++) live.push(await writeFile(namespace, ROOT, `small${at}`, pattern(1500, at)));
   await rig.s3.put('a/key', pattern(30_000, 4));
@@ -66,7 +67,8 @@ for (const [how, kind] of [
   t.test(`a whole pool moves to a wider code, and stays shared: ${how}`, async (t) => {
     const { rig, state } = await filled(t);
     const { classes } = rig.namespace;
-    const [before, bytes] = [await state(rig), await storedBytes(rig.s3.pool)];
+    const before = await state(rig);
+const bytes = await storedBytes(rig.s3.pool);
     if (how === 'set') await classes.set(ROOT, 'ARCHIVE');
     else await classes.define({ ...ARCHIVE, name: 'STANDARD' });
     t.match(await convert(rig), { leftFiles: 0 });
@@ -82,7 +84,8 @@ for (const [how, kind] of [
 t.test('a conversion that is killed after any transaction loses nothing, and the next daemon finishes it', async (t) => {
   const { rig, state } = await filled(t);
   const { pool } = rig.s3;
-  const [before, bytes] = [await state(rig), await storedBytes(pool)];
+  const before = await state(rig);
+const bytes = await storedBytes(pool);
   const first = pool.log.entries.length + 1;
   await rig.namespace.classes.set(ROOT, 'ARCHIVE');
   await convert(rig);
@@ -192,7 +195,8 @@ t.test('the later of two changes wins, also in a tree of many steps', async (t) 
   const { namespace } = rig;
   for (let at = 0; at < 300; at++) await namespace.mkdir(ROOT, `d${at}`, S_IFDIR | 0o755, root);
   const last = must(await namespace.lookup(ROOT, 'd299'), 'd299').ino;
-  const [a, b] = [await writeFile(namespace, last, 'a', data), await writeFile(namespace, last, 'b', data)];
+  const a = await writeFile(namespace, last, 'a', data);
+const b = await writeFile(namespace, last, 'b', data);
   await Promise.all([namespace.classes.set(ROOT, 'ARCHIVE'), namespace.classes.set(b, 'STANDARD')]);
   await convert(rig);
   t.same([await kindsOf(rig, a), await kindsOf(rig, b)], [[IN_ARCHIVE], [IN_STANDARD]]);

@@ -16,7 +16,8 @@ t.test('files and directories inherit the class, keep it when they move, and nee
   const cold = (await namespace.mkdir(ROOT, 'cold', S_IFDIR | 0o755, root)).ino;
   await setClass(rig, cold, 'ARCHIVE');
   const deep = (await namespace.mkdir(cold, 'deep', S_IFDIR | 0o755, root)).ino;
-  const [inside, outside] = [await writeFile(namespace, deep, 'a', data), await writeFile(namespace, ROOT, 'b', data)];
+  const inside = await writeFile(namespace, deep, 'a', data);
+const outside = await writeFile(namespace, ROOT, 'b', data);
   await namespace.rename(deep, 'a', ROOT, 'a', { exchange: false, noReplace: false });
   await namespace.link(outside, cold, 'b');
   t.same([await classNameOf(rig, inside), await classNameOf(rig, outside)], ['ARCHIVE', 'STANDARD']);

@@ -124,7 +124,8 @@ t.test('a run that is killed after any transaction loses nothing, and the next d
   const files = [data, partly, partly, ...[1, 2, 1, 3, 2].map((seed) => pattern(2000, 10 + seed))];
   for (const [at, content] of files.entries()) await writeFile(pool.namespace, ROOT, `f${at}`, content);
   await pool.namespace.packer.packAll();
-  const [before, first] = [await readLive(pool.namespace), pool.log.entries.length];
+  const before = await readLive(pool.namespace);
+const first = pool.log.entries.length;
   await dedup(pool);
   t.ok(pool.log.entries.length - first > 8);
   for (let count = first; count <= pool.log.entries.length; count++) {
@@ -178,9 +179,13 @@ for (const [name, race] of Object.entries(races))
       let calls = 0;
       let racing: ReturnType<typeof race> | undefined;
       const interfere = async (): Promise<void> => {
-        if (calls++ === step) await (racing = race(pool, b));
+        if (calls++ === step) {
+racing = race(pool, b);
+await racing;
+}
       };
-      const [read, change] = [storage.read.bind(storage), namespace.metadataStore.change.bind(namespace.metadataStore)];
+      const read = storage.read.bind(storage);
+const change = namespace.metadataStore.change.bind(namespace.metadataStore);
       storage.read = (...given) => read(...given).then(interfere);
       namespace.metadataStore.change = (...given) => interfere().then(() => change(...given));
       const { leftBytes } = await dedup(pool, { pause: interfere });

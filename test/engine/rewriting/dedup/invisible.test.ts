@@ -59,7 +59,8 @@ function withFewSeeds(random: Random): Random {
 const [first = 1, last = byTier(1, 40)] = process.env.OSTRAKA_HISTORY_SEEDS?.split('-').map(Number) ?? [];
 for (let seed = first; seed <= last; seed++)
   t.test(`history ${seed}, on a source and on its replica`, async (t) => {
-    const [source, replica] = [await openPool(t, seed % 2 === 0 ? { wrap: lateIndex } : {}), await openPool(t)];
+    const source = await openPool(t, seed % 2 === 0 ? { wrap: lateIndex } : {});
+const replica = await openPool(t);
     const { snapshots } = source.namespace;
     const history = await RandomHistory.open(source, withFewSeeds(seededRandom(seed)));
     const state = async (): Promise<unknown[]> => {
@@ -76,7 +77,8 @@ for (let seed = first; seed <= last; seed++)
       await snapshots.create(`s${round}`);
       await history.run(30);
       await collect(source);
-      const [before, backupBytes] = [await state(), dataBytesOf(await changesOf(await send()))];
+      const before = await state();
+const backupBytes = dataBytesOf(await changesOf(await send()));
       freedBytes += (await dedup(source)).freedBytes;
       await collect(source);
       assert.deepEqual(await state(), before);

@@ -64,7 +64,8 @@ t.test('a content is made once for each handle', async (test) => {
   const { ino } = must(await shown.lookup(CONTROL_INO, 'count', root), 'the name is there');
   const read = async (handle: number, offset: number): Promise<string> =>
     Buffer.concat((await shown.read(ino, handle, offset, 10)).pieces).toString();
-  const [first, second] = [await shown.open(ino, 0, root), await shown.open(ino, 0, root)];
+  const first = await shown.open(ino, 0, root);
+const second = await shown.open(ino, 0, root);
   test.same([await read(first, 0), await read(second, 0), await read(first, 0), await read(first, 2)], ['1\n', '2\n', '1\n', '']);
   await shown.flush(ino, first);
   await shown.release(ino, first);

@@ -31,7 +31,8 @@ function message(opcode: number, ino: number, body: Buffer, extensions: Buffer =
   const header = Buffer.alloc(40);
   header.writeUInt32LE(40 + body.length + extensions.length, 0);
   header.writeUInt32LE(opcode, 4);
-  header.writeUInt32LE((unique += 2), 8);
+  unique += 2;
+header.writeUInt32LE(unique, 8);
   header.writeUInt32LE(ino, 16);
   header.writeUInt16LE(extensions.length / 8, 36);
   return Buffer.concat([header, body, extensions]);

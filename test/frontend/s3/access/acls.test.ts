@@ -16,7 +16,9 @@ const ownerOf = async (client: S3, key = Key): Promise<unknown> => (await client
 t.test('the ACL of an object', async (t) => {
   const rig = await AccessRig.open(t);
   const { anonymous } = rig;
-  const [main, other, third] = [await rig.user('main', 'own-buckets'), await rig.user('other'), await rig.user('third')];
+  const main = await rig.user('main', 'own-buckets');
+const other = await rig.user('other');
+const third = await rig.user('third');
   const readers = async (): Promise<boolean[]> =>
     (await Promise.all([anonymous, other, third].map((each) => get(each)))).map((code) => code === 'none');
   await put(main);
@@ -43,7 +45,8 @@ t.test('the ACL of an object', async (t) => {
   t.equal(await codeOf(main.putObjectAcl({ Bucket, Key, GrantRead: Array(101).fill('id=other').join() })), 'MalformedACLError');
 
   const { namespace } = rig.objects.pool;
-  const [from, to] = [await rig.objects.existing(Key), await rig.objects.existing('copy')];
+  const from = await rig.objects.existing(Key);
+const to = await rig.objects.existing('copy');
   const stored = (await namespace.getxattr(from, S3_ACL_XATTR)) ?? Buffer.alloc(0);
   await namespace.setxattr(to, 'user.s3.acl', stored, 0, root);
   t.equal(await get(anonymous, { Key: 'copy' }), 'AccessDenied', 'an attribute that any local user can set is no ACL');
@@ -64,7 +67,9 @@ t.test('the ACL of an object', async (t) => {
 
 t.test('the owner of an object', async (t) => {
   const rig = await AccessRig.open(t);
-  const [main, guest, writer] = [await rig.user('main', 'own-buckets'), await rig.user('guest'), await rig.user('writer', 'write-only')];
+  const main = await rig.user('main', 'own-buckets');
+const guest = await rig.user('guest');
+const writer = await rig.user('writer', 'write-only');
   await put(writer);
   t.strictSame([await ownerOf(main), await get(writer)], ['main', 'AccessDenied'], 'a write-only user cannot read its own uploads');
   for (const more of [{ ACL: 'public-read' }, { GrantFullControl: 'id=writer' }, { Tagging: 'a=b' }] as const)

@@ -51,7 +51,8 @@ t.test('the attributes of an object that is replaced after the first check', asy
 });
 
 t.test('grants', async (t) => {
-  const [guest, other] = [await rig.user('guest'), await rig.user('other')];
+  const guest = await rig.user('guest');
+const other = await rig.user('other');
   await main.putBucketAcl({ Bucket, GrantWrite: 'id=guest' });
   await guest.putObject({ Bucket, Key, Body: 'text' });
   t.equal(await codeOf(other.getObjectAcl({ Bucket, Key })), 'AccessDenied', "only an object's owner has the owner's rights");

@@ -9,20 +9,20 @@ import { AccessRig, allow, deny, policyOf, sendRaw, toEveryone, type RawReply } 
 
 /** The actions of the Amazon S3 API reference, for the operations whose action has another name. */
 const ACTIONS: Record<string, string> = {
-  ...{ ListBuckets: 'ListAllMyBuckets', HeadBucket: 'ListBucket', ListObjects: 'ListBucket', ListObjectsV2: 'ListBucket' },
-  ...{ ListObjectVersions: 'ListBucketVersions', ListMultipartUploads: 'ListBucketMultipartUploads' },
-  ...{ DeleteBucketTagging: 'PutBucketTagging', DeleteBucketCors: 'PutBucketCORS', ListParts: 'ListMultipartUploadParts' },
-  ...{ GetObjectLockConfiguration: 'GetBucketObjectLockConfiguration', PutObjectLockConfiguration: 'PutBucketObjectLockConfiguration' },
-  ...{ GetPublicAccessBlock: 'GetBucketPublicAccessBlock', PutPublicAccessBlock: 'PutBucketPublicAccessBlock' },
-  ...{ DeletePublicAccessBlock: 'PutBucketPublicAccessBlock', DeleteBucketOwnershipControls: 'PutBucketOwnershipControls' },
-  ...{ HeadObject: 'GetObject', DeleteObjects: 'DeleteObject', CopyObject: 'PutObject', CreateMultipartUpload: 'PutObject' },
-  ...{ UploadPart: 'PutObject', UploadPartCopy: 'PutObject', CompleteMultipartUpload: 'PutObject' },
-  ...{ GetBucketAccelerateConfiguration: 'GetAccelerateConfiguration', GetBucketEncryption: 'GetEncryptionConfiguration' },
-  ...{ GetBucketLifecycleConfiguration: 'GetLifecycleConfiguration', GetBucketReplication: 'GetReplicationConfiguration' },
-  ...{ PutBucketEncryption: 'PutEncryptionConfiguration', DeleteBucketEncryption: 'PutEncryptionConfiguration' },
-  ...{ PutBucketLifecycleConfiguration: 'PutLifecycleConfiguration', DeleteBucketLifecycle: 'PutLifecycleConfiguration' },
-  ...{ GetBucketNotificationConfiguration: 'GetBucketNotification', PutBucketNotificationConfiguration: 'PutBucketNotification' },
-  ...{ PutBucketReplication: 'PutReplicationConfiguration', DeleteBucketReplication: 'PutReplicationConfiguration' },
+  ListBuckets: 'ListAllMyBuckets', HeadBucket: 'ListBucket', ListObjects: 'ListBucket', ListObjectsV2: 'ListBucket',
+  ListObjectVersions: 'ListBucketVersions', ListMultipartUploads: 'ListBucketMultipartUploads',
+  DeleteBucketTagging: 'PutBucketTagging', DeleteBucketCors: 'PutBucketCORS', ListParts: 'ListMultipartUploadParts',
+  GetObjectLockConfiguration: 'GetBucketObjectLockConfiguration', PutObjectLockConfiguration: 'PutBucketObjectLockConfiguration',
+  GetPublicAccessBlock: 'GetBucketPublicAccessBlock', PutPublicAccessBlock: 'PutBucketPublicAccessBlock',
+  DeletePublicAccessBlock: 'PutBucketPublicAccessBlock', DeleteBucketOwnershipControls: 'PutBucketOwnershipControls',
+  HeadObject: 'GetObject', DeleteObjects: 'DeleteObject', CopyObject: 'PutObject', CreateMultipartUpload: 'PutObject',
+  UploadPart: 'PutObject', UploadPartCopy: 'PutObject', CompleteMultipartUpload: 'PutObject',
+  GetBucketAccelerateConfiguration: 'GetAccelerateConfiguration', GetBucketEncryption: 'GetEncryptionConfiguration',
+  GetBucketLifecycleConfiguration: 'GetLifecycleConfiguration', GetBucketReplication: 'GetReplicationConfiguration',
+  PutBucketEncryption: 'PutEncryptionConfiguration', DeleteBucketEncryption: 'PutEncryptionConfiguration',
+  PutBucketLifecycleConfiguration: 'PutLifecycleConfiguration', DeleteBucketLifecycle: 'PutLifecycleConfiguration',
+  GetBucketNotificationConfiguration: 'GetBucketNotification', PutBucketNotificationConfiguration: 'PutBucketNotification',
+  PutBucketReplication: 'PutReplicationConfiguration', DeleteBucketReplication: 'PutReplicationConfiguration',
 };
 const actionOf = ({ name }: Route): string => `s3:${ACTIONS[name] ?? name}`;
 
@@ -60,7 +60,8 @@ const commits = (): number => pool.namespace.metadataStore.index.headPosition;
 /** Requires the same refusal for a key that exists and one that does not. Returns what differs from that. */
 async function faultsOf(client: S3, target: string, expected = 'AccessDenied', versionId = ''): Promise<string[]> {
   const before = commits();
-  const [present, absent] = [await send(client, target, { versionId }), await send(client, target, { key: 'missing', versionId })];
+  const present = await send(client, target, { versionId });
+const absent = await send(client, target, { key: 'missing', versionId });
   const isRefused = target.startsWith('HEAD') ? present.status === (expected === 'AccessDenied' ? 403 : 400) : present.outcome === expected;
   return [
     ...(isRefused ? [] : [`${target} is answered with ${present.outcome}`]),
@@ -81,7 +82,8 @@ t.test('an anonymous caller', async (t) => {
 });
 
 t.test('another user', async (t) => {
-  const [other, nobody] = [await rig.user('other', 'own-buckets'), await rig.user('nobody')];
+  const other = await rig.user('other', 'own-buckets');
+const nobody = await rig.user('nobody');
   t.strictSame(await walk(async (target, { scope }) => (scope === 'service' ? [] : faultsOf(other, target))), []);
   t.strictSame(await faultsOf(nobody, 'PUT /bucket'), []);
   t.strictSame((await other.listBuckets()).Buckets, [], 'ListBuckets shows no bucket of another user');
@@ -126,7 +128,8 @@ t.test('an expired token', async (t) => {
 });
 
 t.test('the operations of STS', async (t) => {
-  const [admin, untrusted] = [await rig.user('admin', 'admin', deny('sts:*')), await rig.user('nobody')];
+  const admin = await rig.user('admin', 'admin', deny('sts:*'));
+const untrusted = await rig.user('nobody');
   await putRole(rig, 'reader', { policies: ['read-only'], trustedUsers: ['admin'] });
   t.strictSame(await walkSts(rig.anonymous), Array(3).fill('MissingAuthenticationToken'));
   t.strictSame(await walkSts(untrusted), ['AccessDenied', 'ok', 'ok']);
@@ -144,7 +147,8 @@ t.test('the source of a copy', async (t) => {
   const callers = [rig.anonymous, await rig.user('other', 'write-only'), await rig.user('admin', 'admin', deny('s3:GetObject', source))];
   for (const target of [...ROUTES.keys()].filter((each) => each.endsWith(AS_COPY)))
     for (const client of callers) {
-      const [present, absent] = [await send(client, target), await send(client, target, { source: 'source-missing' })];
+      const present = await send(client, target);
+const absent = await send(client, target, { source: 'source-missing' });
       t.equal(present.outcome, 'AccessDenied', target);
       t.equal(absent.content, present.content, 'a missing source looks the same');
     }

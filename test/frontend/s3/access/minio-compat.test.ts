@@ -12,7 +12,8 @@ import { AccessRig, allow, deny, policyOf, sendRaw } from './fixture.js';
 
 const Bucket = 'photos';
 const limits = { failures: 1_000_000 };
-const [minio, plain] = [await AccessRig.open(t, { compat: 'minio', limits }), await AccessRig.open(t, { limits })];
+const minio = await AccessRig.open(t, { compat: 'minio', limits });
+const plain = await AccessRig.open(t, { limits });
 const admin = await minio.user('root', 'admin');
 const keys = async (Prefix = ''): Promise<unknown[]> =>
   (await admin.listObjectsV2({ Bucket, Prefix })).Contents?.map(({ Key }) => Key) ?? [];
@@ -85,7 +86,8 @@ t.test('ACLs are ignored until the operator switches them on', async (t) => {
   const URI = 'http://acs.amazonaws.com/groups/global/AllUsers';
   const AccessControlPolicy = { Grants: [{ Grantee: { Type: 'Group', URI }, Permission: 'FULL_CONTROL' } as const] };
   for (const rig of [minio, plain]) {
-    const [root, writer] = [await rig.user('root', 'admin'), await rig.user('writer', allow(['s3:PutObject', 's3:GetObject']))];
+    const root = await rig.user('root', 'admin');
+const writer = await rig.user('writer', allow(['s3:PutObject', 's3:GetObject']));
     await writer.putObject({ Bucket, Key: 'put', Body: 'x', ACL });
     await writer.copyObject({ Bucket, Key: 'copy', CopySource: 'photos/put', GrantRead: `uri="${URI}"` });
     t.equal(await post(writer, 'form', { acl: ACL }), 204);

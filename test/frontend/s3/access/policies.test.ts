@@ -14,7 +14,9 @@ const inDays = (days: number): Date => new Date(Date.now() + days * 86_400_000);
 
 t.test('a bucket policy', async (t) => {
   const rig = await AccessRig.open(t);
-  const [main, other, third] = [await rig.user('main', 'own-buckets'), await rig.user('other'), await rig.user('third')];
+  const main = await rig.user('main', 'own-buckets');
+const other = await rig.user('other');
+const third = await rig.user('third');
   await put(main);
   const Policy = policyOf(allow('s3:GetObject', { ...toEveryone, Principal: { AWS: 'arn:aws:iam::000000000000:user/other' } }));
   await main.putBucketPolicy({ Bucket, Policy });

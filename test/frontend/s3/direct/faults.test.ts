@@ -25,7 +25,8 @@ const unavailable = { name: 'ServiceUnavailable' };
 
 t.test('the leader does what the node cannot do, and blames no store', { skip }, async (t) => {
   const rig = await DirectRig.open(t, etcd);
-  const [{ address }, content] = [rig.partition.store(1), huge.subarray(0, 10 * MiB)];
+  const { address } = rig.partition.store(1);
+const content = huge.subarray(0, 10 * MiB);
   let writes = 0;
   rig.before = (call, to) => (to === address && call === 'create' && writes++ > 0 ? unreachable() : undefined);
   t.equal(await rig.put('a', content), 8 * MiB, 'a store is lost in the middle of an upload');
@@ -89,7 +90,8 @@ t.test('leases', { skip }, async (t) => {
   const control = () => must(rig.sockets.at(-1), 'a transfer has begun').control;
   /** Lets the worker write a blob, but holds back its answer. */
   const writeUnreported = async (): Promise<void> => {
-    const [before, resume] = [rig.records.length, await rig.holdWrites()];
+    const before = rig.records.length;
+const resume = await rig.holdWrites();
     control().pause();
     resume();
     await until('the records are written', () => rig.records.length === before + 3);

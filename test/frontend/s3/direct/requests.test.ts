@@ -59,7 +59,8 @@ t.test('a cluster without encryption', { skip }, async (t) => {
     t.equal((await fetch(url, { method: 'PUT', body: part, headers: { 'cache-control': 'caf\xc3\xa9' } })).status, 200);
     const answer = await fetch(await getSignedUrl(rig.s3, new GetObjectCommand({ Bucket, Key: 'url' })));
     t.ok(part.equals(Buffer.from(await answer.arrayBuffer())));
-    const [head, got] = [await rig.send('HEAD', 'url'), await rig.send('GET', 'url')];
+    const head = await rig.send('HEAD', 'url');
+const got = await rig.send('GET', 'url');
     await Promise.all([buffer(head), buffer(got)]);
     const varying = { date: '', 'x-amz-request-id': '' };
     t.same({ ...got.headers, ...varying }, { ...head.headers, ...varying });
@@ -85,7 +86,8 @@ t.test('a cluster without encryption', { skip }, async (t) => {
       Quota: () => quotas.set(must(objects.buckets.get(Bucket), 'it exists').directory, { bytesMax: MiB }).then(() => quotas.settled()),
     };
     for (const [name, arise] of Object.entries(obstacles)) {
-      const [held, refused] = [rig.holdWrites(), t.rejects(rig.put(name, part, { IfNoneMatch: '*' }), { name: new RegExp(name) })];
+      const held = rig.holdWrites();
+const refused = t.rejects(rig.put(name, part, { IfNoneMatch: '*' }), { name: new RegExp(name) });
       const resume = await held;
       await arise();
       resume();

@@ -46,7 +46,8 @@ export class DirectRig {
     readonly partition: TestPartition,
     private readonly closing: (() => unknown)[],
   ) {
-    [this.workerStores, this.workerSocket] = [partition.stores, join(partition.root, 'worker')];
+    this.workerStores = partition.stores;
+this.workerSocket = join(partition.root, 'worker');
   }
 
   static async open(t: Teardown, etcd: TestEtcd, options?: TestPartitionOptions): Promise<DirectRig> {
@@ -65,11 +66,13 @@ export class DirectRig {
   /** Replaces the leader. The old one keeps its connections. */
   async lead(name: string): Promise<void> {
     const { root, log } = this.partition;
-    const pool = (this.pool = await this.partition.lead(name));
-    const linked = (this.linked = new LinkedStore(pool.namespace.objects, systemClock));
+    const pool = await this.partition.lead(name);
+this.pool = pool;
+    const linked = new LinkedStore(pool.namespace.objects, systemClock);
+this.linked = linked;
     const after: Clock['after'] = (delayMs, action) => systemClock.after(delayMs / this.haste, action);
     const server = await startS3Server({
-      ...{ host: '', port: 0, region: 'us-east-1', signatureV2: false, store: linked.remote, random: systemRandom, log },
+      host: '', port: 0, region: 'us-east-1', signatureV2: false, store: linked.remote, random: systemRandom, log,
       clock: Object.assign(new JumpingClock(), { after }),
       audit: { record: (ended) => this.ended.push(ended) },
       partition: { socket: join(root, 's3'), url: '', prepare: () => Promise.resolve(), confirm: async () => pool.index.durable() },
@@ -80,7 +83,7 @@ export class DirectRig {
   async #startNode(): Promise<void> {
     const { root, kv, log } = this.partition;
     const worker = createTransferServer({
-      ...{ clock: this.workerClock, random: systemRandom, log },
+      clock: this.workerClock, random: systemRandom, log,
       connect: async (address) => guarded(await this.workerStores.connect(address), (call) => this.before(call, address)),
     });
     await once(worker.listen(this.workerSocket), 'listening');

@@ -23,7 +23,8 @@ function keyOf(seed: number): { SSECustomerAlgorithm: string; SSECustomerKey: st
   const SSECustomerKeyMD5 = createHash('md5').update(key).digest('base64');
   return { SSECustomerAlgorithm: 'AES256', SSECustomerKey: key.toString('base64'), SSECustomerKeyMD5 };
 }
-const [mine, another] = [keyOf(1), keyOf(2)];
+const mine = keyOf(1);
+const another = keyOf(2);
 const asSource = (key: object): object => Object.fromEntries(Object.entries(key).map(([name, value]) => [`CopySource${name}`, value]));
 
 async function secureClient(rig: AccessRig): Promise<S3> {
@@ -57,7 +58,8 @@ const inodeOf = async (name: string): Promise<number> => must(await pool.namespa
 
 t.test('an object is readable only with its key, in any range', async (t) => {
   for (const size of [0, 1, CHUNK - 1, CHUNK, CHUNK + 1, 3 * CHUNK + 5]) {
-    const [Key, Body] = [`size-${size}`, bytesOf(size)];
+    const Key = `size-${size}`;
+const Body = bytesOf(size);
     const put = await s3.putObject({ Bucket, Key, Body, ...mine });
     t.match(put, { SSECustomerKeyMD5: mine.SSECustomerKeyMD5, ServerSideEncryption: undefined });
     t.ok((await get(Key)).equals(Body), `${size} bytes`);
@@ -68,7 +70,8 @@ t.test('an object is readable only with its key, in any range', async (t) => {
     });
     t.match((await s3.listObjectsV2({ Bucket, Prefix: Key })).Contents?.[0], { Size: size, ETag: put.ETag });
   }
-  const [Key, Body] = [`size-${3 * CHUNK + 5}`, bytesOf(3 * CHUNK + 5)];
+  const Key = `size-${3 * CHUNK + 5}`;
+const Body = bytesOf(3 * CHUNK + 5);
   const offsets = [0, 7, CHUNK - 1, CHUNK, 2 * CHUNK + 1, Body.length - 1];
   for (const start of offsets)
     for (const last of offsets.filter((each) => each >= start))
@@ -114,7 +117,8 @@ t.test('altered or reordered ciphertext is an error', async (t) => {
 });
 
 t.test('multipart uploads and copies', async (t) => {
-  const [first, last] = [bytesOf(5 * MiB + 3), bytesOf(CHUNK + 9)];
+  const first = bytesOf(5 * MiB + 3);
+const last = bytesOf(CHUNK + 9);
   await s3.putObject({ Bucket, Key: 'source', Body: Buffer.concat([Buffer.from('ab'), last]), ...another });
   const name = { Bucket, Key: 'parts' };
   const upload = { ...name, UploadId: (await s3.createMultipartUpload({ ...name, ...mine, ChecksumAlgorithm: 'CRC32' })).UploadId };
@@ -206,7 +210,8 @@ t.test('a request that would not get its encryption is refused', async (t) => {
 t.test('SSE-S3 in an encrypted pool', async (t) => {
   const encrypted = await AccessRig.open(t, { ...settings, encrypted: true });
   const client = await secureClient(encrypted);
-  const [name, ServerSideEncryption] = [{ Bucket, Key: 'a' }, 'AES256' as const];
+  const name = { Bucket, Key: 'a' };
+const ServerSideEncryption = 'AES256' as const;
   t.equal(await codeOf(client.getBucketEncryption({ Bucket })), 'ServerSideEncryptionConfigurationNotFoundError');
   const Rules = [{ ApplyServerSideEncryptionByDefault: { SSEAlgorithm: ServerSideEncryption }, BucketKeyEnabled: true }];
   await client.putBucketEncryption({ Bucket, ServerSideEncryptionConfiguration: { Rules } });

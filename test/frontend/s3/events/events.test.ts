@@ -77,7 +77,8 @@ t.test('a replication configuration needs versioning and a target, and a replica
     const { outcome } = await rig.signed('PUT', `/photos/${key}`, headers, 'x');
     return outcome === 200 ? (await rig.signed('HEAD', `/photos/${key}`)).headers['x-amz-replication-status'] : outcome;
   };
-  const [tagged, replica] = [{ 'x-amz-tagging': 'k=v' }, { 'x-amz-tagging': 'k=v', 'x-amz-replication-status': 'REPLICA' }];
+  const tagged = { 'x-amz-tagging': 'k=v' };
+const replica = { 'x-amz-tagging': 'k=v', 'x-amz-replication-status': 'REPLICA' };
   t.same([await status('p1', tagged), await status('p2', {}), await status('q', tagged)], ['PENDING', undefined, undefined]);
   t.equal(await status('p3', replica), 'REPLICA');
   await objects.store.accounts.edit((accounts) => accounts.putUser({ ...USER, policies: ['read-write'] }));

@@ -38,7 +38,8 @@ t.test('a form is read correctly wherever it is cut', async (t) => {
   const text = (count: number): string => Array.from({ length: random.below(count) }, () => tokens[random.below(tokens.length)]).join('');
   const wrong: unknown[] = [];
   for (let round = 0; round < 400; round++) {
-    const [fields, content] = [{ a: text(6), b: text(6) }, text(round % 20 === 0 ? 20_000 : 30)];
+    const fields = { a: text(6), b: text(6) };
+const content = text(round % 20 === 0 ? 20_000 : 30);
     const result = await read(formOf(fields, content, part('late', 'x') + END), round % 20 === 0 ? 65_536 : 2 + random.below(200)).catch(
       codeOf,
     );

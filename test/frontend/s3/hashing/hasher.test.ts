@@ -58,7 +58,8 @@ t.test('with lanes, one thread gets batches of all busy streams, and never more 
       const bytes = pieces.reduce((sum, piece) => sum + piece.length, 0);
       seen.threads.add(thread);
       seen.streams.push(new Set(states).size);
-      seen.bytesMax = Math.max(seen.bytesMax, (seen.bytes += bytes));
+      seen.bytes += bytes;
+seen.bytesMax = Math.max(seen.bytesMax, seen.bytes);
       // The thread is slower than the streams, so that they fill the ring.
       await systemClock.sleep(5);
       return nativeIo()

@@ -49,7 +49,8 @@ t.test('with the real operations', async (t) => {
   });
 
   await t.test('error documents', async (t) => {
-    const [first, head] = [await rig.signed('GET', '/photos/%3C'), await rig.signed('HEAD', '/photos/%3C')];
+    const first = await rig.signed('GET', '/photos/%3C');
+const head = await rig.signed('HEAD', '/photos/%3C');
     t.match(first.text, `<Resource>/photos/&lt;</Resource><RequestId>${String(first.headers['x-amz-request-id'])}</RequestId>`);
     t.strictSame([first.outcome, head.status, head.text], ['NoSuchKey', 404, '']);
     t.not(first.headers['x-amz-request-id'], head.headers['x-amz-request-id']);
@@ -134,7 +135,8 @@ t.test('with counting operations', async (t) => {
   });
 
   await t.test('a slow upload continues, and a stalled one ends', async (t) => {
-    const [slow, silent] = [await rig.connect(), await rig.connect()];
+    const slow = await rig.connect();
+const silent = await rig.connect();
     const enough = Buffer.alloc((TRANSFER_BYTES_PER_SECOND_MIN * STALL_MS) / 1000);
     silent.socket.write('GET / HT');
     slow.socket.write(rig.head('PUT', '/b/k', { 'content-length': '1000000' }));
@@ -169,7 +171,8 @@ t.test('with counting operations', async (t) => {
   });
 
   await t.test('a client that disconnects frees its request', async (t) => {
-    const [reader, writer] = [await rig.connect(), await rig.connect()];
+    const reader = await rig.connect();
+const writer = await rig.connect();
     reader.socket.pause().write(rig.head('GET', '/b/100000'));
     writer.socket.write(rig.head('PUT', '/b/k', { 'content-length': String(MiB) }));
     await until(() => seen.open === 2);
@@ -179,7 +182,9 @@ t.test('with counting operations', async (t) => {
   });
 
   await t.test('close lets requests finish for a while', async (t) => {
-    const [idle, quick, stalled] = [await rig.connect(), await rig.connect(), await rig.connect()];
+    const idle = await rig.connect();
+const quick = await rig.connect();
+const stalled = await rig.connect();
     for (const { socket } of [quick, stalled]) socket.write(rig.head('PUT', '/b/k', { 'content-length': '1' }));
     await until(() => seen.open === 2);
     const closed = rig.server.close();
@@ -197,7 +202,9 @@ t.test('with counting operations', async (t) => {
 
 t.test('a server that lingers waits for the first request of a new connection', async (t) => {
   const rig = await ServerRig.open(t, {}, counting().handler);
-  const [used, slow, silent] = [await rig.connect(), await rig.connect(), await rig.connect()];
+  const used = await rig.connect();
+const slow = await rig.connect();
+const silent = await rig.connect();
   const request = rig.head('PUT', '/b/k', { 'content-length': '0' });
   used.socket.write(request);
   await used.receive(/200 OK/);

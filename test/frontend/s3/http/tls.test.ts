@@ -17,7 +17,9 @@ t.test('certificates', async (t) => {
     cert: join(folder, `${name}.crt`),
     key: join(folder, `${name}.key`),
   });
-  const [first, second, tls] = [pathsOf('first'), pathsOf('second'), pathsOf('used')];
+  const first = pathsOf('first');
+const second = pathsOf('second');
+const tls = pathsOf('used');
   for (const [name, type] of [
     ['first', 'ed25519'],
     ['second', 'ec -pkeyopt ec_paramgen_curve:P-256'],

@@ -37,7 +37,8 @@ t.test('rules come back as they were given', async (t) => {
 });
 
 t.test('a rule that is not understood is refused', async (t) => {
-  const [Expiration, Tag] = [{ Days: 1 }, { Key: 'a', Value: 'b' }];
+  const Expiration = { Days: 1 };
+const Tag = { Key: 'a', Value: 'b' };
   for (const rule of [
     {},
     { Expiration: {} },

@@ -46,8 +46,11 @@ t.test('a bucket in a mirror can only be read', async (t) => {
 });
 
 t.test('the ACL of an object holds in a copy of a copy, and after a rollback has made its bucket again', async (t) => {
-  const [source, target] = [await AccessRig.open(t), await AccessRig.open(t)];
-  const [main, from, to] = [await source.user('main', 'own-buckets'), source.objects.pool, target.objects.pool];
+  const source = await AccessRig.open(t);
+const target = await AccessRig.open(t);
+  const main = await source.user('main', 'own-buckets');
+const from = source.objects.pool;
+const to = target.objects.pool;
   await main.putObject({ Bucket, Key: 'open', Body: 'text', ACL: 'public-read' });
   await main.putObject({ Bucket, Key: 'closed', Body: 'text' });
   await from.namespace.snapshots.create('one');
@@ -64,8 +67,10 @@ t.test('the ACL of an object holds in a copy of a copy, and after a rollback has
 });
 
 t.test('received settings harm no request, and grant nothing in another bucket', async (t) => {
-  const [source, target] = [await AccessRig.open(t), await AccessRig.open(t)];
-  const [admin, from] = [await target.user('admin', 'admin'), source.objects.pool];
+  const source = await AccessRig.open(t);
+const target = await AccessRig.open(t);
+  const admin = await target.user('admin', 'admin');
+const from = source.objects.pool;
   await target.objects.put('secret');
   await source.objects.put('key');
   const send = async (name: string, since?: string) => {
@@ -94,8 +99,10 @@ t.test('received settings harm no request, and grant nothing in another bucket',
 });
 
 t.test('a received key without a file or a delete marker is listed, and is not found', async (t) => {
-  const [source, target] = [await AccessRig.open(t), await AccessRig.open(t)];
-  const [main, admin] = [await source.user('main', 'own-buckets'), await target.user('admin', 'admin')];
+  const source = await AccessRig.open(t);
+const target = await AccessRig.open(t);
+  const main = await source.user('main', 'own-buckets');
+const admin = await target.user('admin', 'admin');
   await main.putBucketVersioning({ Bucket, VersioningConfiguration: { Status: 'Enabled' } });
   const { VersionId } = await main.putObject({ Bucket, Key: 'key', Body: 'text' });
   await main.deleteObject({ Bucket, Key: 'key' });

@@ -9,7 +9,8 @@ import { Bucket, bytesOf, codeOf, ServedRig } from './fixture.js';
 
 const rig = await ServedRig.open(t);
 const { s3, objects } = rig;
-const [large, small] = [bytesOf(5 * MiB + 3), bytesOf(7001)];
+const large = bytesOf(5 * MiB + 3);
+const small = bytesOf(7001);
 const joined = Buffer.concat([large, small]);
 
 interface Started {

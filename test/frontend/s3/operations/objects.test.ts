@@ -9,7 +9,8 @@ import { Bucket, bytesOf, codeOf, ServedRig } from './fixture.js';
 const rig = await ServedRig.open(t);
 const { s3, objects } = rig;
 const { namespace } = objects.pool;
-const [PAST, FUTURE] = [new Date('2001-01-01'), new Date('2201-01-01')];
+const PAST = new Date('2001-01-01');
+const FUTURE = new Date('2201-01-01');
 
 t.test('objects of all sizes come back, entirely and in ranges', async (t) => {
   for (const size of [0, 1, 5000, 2 * MiB + 17]) {
@@ -214,7 +215,9 @@ t.test('a read starts again if the mount changes the file, and every reader is c
   const { store } = objects;
   const ino = await writeFile(namespace, objects.bucket.directory, 'busy', Buffer.from('0'));
   const open = store.open.bind(store);
-  let [changes, readers, content] = [0, 0, 0];
+  let changes = 0;
+let readers = 0;
+let content = 0;
   let allClosed = (): void => undefined;
   t.teardown(() => void (store.open = open));
   store.open = async (...args) => {
@@ -225,7 +228,8 @@ t.test('a read starts again if the mount changes the file, and every reader is c
     reader.close = () => close().then(() => void (--readers === 0 && allClosed()));
     if (changes-- <= 0) return reader;
     const handle = await namespace.open(ino, O_WRONLY, root);
-    await namespace.write(ino, handle, 0, Buffer.from(String(++content)), root);
+    content++;
+await namespace.write(ino, handle, 0, Buffer.from(String(content)), root);
     await namespace.flush(ino, handle);
     await namespace.release(ino, handle);
     return reader;

@@ -14,7 +14,7 @@ const { s3, objects } = rig;
 
 const isNumber = (text = '0'): boolean => !Number.isNaN(Number(text));
 const allow = (Action: string, resource: string, Condition?: object): object => ({
-  ...{ Effect: 'Allow', Principal: '*', Action, Condition },
+  Effect: 'Allow', Principal: '*', Action, Condition,
   Resource: `arn:aws:s3:::${resource}`,
 });
 const policyOf = (...Statement: object[]): string => JSON.stringify({ Version: '2012-10-17', Statement });

@@ -55,8 +55,10 @@ t.test('random headers agree with the model', async (t) => {
   const wrong: unknown[] = [];
   const kinds = new Set<string>();
   for (let left = byTier(20_000, 500_000); left > 0; left--) {
-    const [header, size] = [piece('bytes=') + number() + piece('-') + number(), random.below(20)];
-    const [read, copy] = [outcome(parseRange, header, size), outcome(parseCopyRange, header, size)];
+    const header = piece('bytes=') + number() + piece('-') + number();
+const size = random.below(20);
+    const read = outcome(parseRange, header, size);
+const copy = outcome(parseCopyRange, header, size);
     kinds.add(read.replace(/\d+/g, ''));
     if (read !== model(header, size) || (copy !== read && !copy.startsWith('Invalid'))) wrong.push({ header, size, read, copy });
   }

@@ -37,10 +37,10 @@ const SHAPES = [
   'DELETE /locked/KEY ?versionId x-amz-bypass-governance-retention',
 ];
 const VALUES = [
-  ...['', '0', '1', '-1', '1e9', '10000', '4294967296', '9007199254740991', '9'.repeat(400), '001fffffffffffff', 'ffffffffffffffff'],
-  ...['%', '%ff', '%ED%A0%80', '\0', '/', '//', '..', '\xff', '\u{1f600}', 'k'.repeat(3000), '__proto__', '*', 'url', 'null'],
-  ...['photos/a', 'photos/%00', 'photos/', 'bytes=0-0', 'bytes=7-99', 'bytes=-9', 'ObjectParts', 'Sat, 01 Jan 275761 00:00:00 GMT'],
-  ...['GOVERNANCE', 'ON', 'true', '9999-12-31T23:59:59.9999Z', '2131-13-01T24:00:00Z', 'locked/a?versionId=001fffffffffffff'],
+  '', '0', '1', '-1', '1e9', '10000', '4294967296', '9007199254740991', '9'.repeat(400), '001fffffffffffff', 'ffffffffffffffff',
+  '%', '%ff', '%ED%A0%80', '\0', '/', '//', '..', '\xff', '\u{1f600}', 'k'.repeat(3000), '__proto__', '*', 'url', 'null',
+  'photos/a', 'photos/%00', 'photos/', 'bytes=0-0', 'bytes=7-99', 'bytes=-9', 'ObjectParts', 'Sat, 01 Jan 275761 00:00:00 GMT',
+  'GOVERNANCE', 'ON', 'true', '9999-12-31T23:59:59.9999Z', '2131-13-01T24:00:00Z', 'locked/a?versionId=001fffffffffffff',
 ];
 
 t.test('no request causes a programmer error', async (t) => {
@@ -80,7 +80,8 @@ t.test('no request causes a programmer error', async (t) => {
     const shape = pick(SHAPES);
     const [method = '', target = '', ...optional] = shape.split(' ');
     const url = new URL(target.replace('ID', id), 'http://127.0.0.1');
-    const [query, headers] = [new Map(url.searchParams), new Map([['x-amz-object-attributes', 'ETag']])];
+    const query = new Map(url.searchParams);
+const headers = new Map([['x-amz-object-attributes', 'ETag']]);
     for (const name of optional.filter(() => random.below(3) === 0))
       if (name.startsWith('?')) query.set(name.slice(1), pick(VALUES));
       else headers.set(name, Buffer.from(pick(VALUES)).toString('latin1'));
@@ -92,17 +93,15 @@ t.test('no request causes a programmer error', async (t) => {
           ? `<Retention><Mode>${often('GOVERNANCE')}</Mode><RetainUntilDate>${often('9000-01-01T00:00:00Z')}</RetainUntilDate></Retention>`
           : `<CompleteMultipartUpload><Part><PartNumber>${often('1')}</PartNumber><ETag>${often(digests.md5)}</ETag></Part></CompleteMultipartUpload>`;
     const request: S3Request = {
-      ...{
-        method,
+      method,
         query,
         headers,
         bucketUrl: url.origin,
-      },
-      ...{ identity: { user, keyId: 'KEY' }, signature: undefined, client: { address: '127.0.0.1', secure: false }, notes: {} },
+      identity: { user, keyId: 'KEY' }, signature: undefined, client: { address: '127.0.0.1', secure: false }, notes: {},
       bucket: url.pathname.split('/')[1] ?? '',
       key: target.includes('KEY') ? often('a') || 'a' : '',
       body: {
-        ...{ bytes: CONTENT.length, algorithm: undefined, buffer: async () => Buffer.from(document) },
+        bytes: CONTENT.length, algorithm: undefined, buffer: async () => Buffer.from(document),
         receive: (sink) => sink(CONTENT).then(() => digests),
       },
     };

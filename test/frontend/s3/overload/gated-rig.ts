@@ -60,7 +60,8 @@ export class GatedRig {
 
   /** Starts a signed request that stays in flight. */
   async hold(address?: string, headers: Headers = {}): Promise<RawConnection> {
-    const [raw, before] = [await this.connect(address), this.waiting];
+    const raw = await this.connect(address);
+const before = this.waiting;
     raw.socket.write(this.rig.head('GET', '/b/k', { 'x-gate': '1', ...headers }));
     await until(() => this.waiting > before);
     return raw;

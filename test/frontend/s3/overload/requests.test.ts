@@ -68,7 +68,8 @@ t.test('each limit refuses its own requests only', async (t) => {
   for (const kind of ['requests', 'rate'] as const)
     for (const [scope, used, refused, spared] of cases) {
       const name = `${scope}${kind}` as const;
-      const [clock, refusals] = [new ManualClock(), noRefusals()];
+      const clock = new ManualClock();
+const refusals = noRefusals();
       const admission = new Admission({ ...resolveLimits(), [name]: 2 }, ownTables(refusals), clock);
       for (const caller of used) admission.enter(...caller);
       t.throws(() => admission.enter(...refused), { message: /request rate/ }, name);
@@ -148,7 +149,8 @@ t.test('listings wait for a slot', async (t) => {
   const { rig } = gated;
   const share = limits.DOCUMENTS_MAX * limits.DOCUMENTS_KEY_SHARE;
   const list = async (): Promise<RawConnection> => {
-    const [raw, before] = [await rig.connect(), rig.server.load.requests];
+    const raw = await rig.connect();
+const before = rig.server.load.requests;
     raw.socket.write(rig.head('GET', '/b', { 'x-gate': '1' }));
     await until(() => rig.server.load.requests > before);
     return raw;
@@ -167,7 +169,8 @@ t.test('listings wait for a slot', async (t) => {
   const admission = new Admission(resolveLimits(), ownTables(), rig.clock);
   const slots = (method: string, key: string, name: string, bytes: number): unknown =>
     admission.slotsFor({ method, key, query: new Map([[name, '']]) }, bytes);
-  const [documents, uploads] = [slots('GET', '', '', 0), slots('PUT', 'k', '', Infinity)];
+  const documents = slots('GET', '', '', 0);
+const uploads = slots('PUT', 'k', '', Infinity);
   t.ok(uploads !== undefined && uploads !== documents && slots('PUT', 'k', 'uploadId', MiB) === uploads);
   t.ok(
     [slots('POST', '', 'delete', 1), slots('PUT', 'k', 'tagging', MiB), slots('POST', 'k', 'uploadId', MiB)].every(

@@ -10,10 +10,13 @@ import { NEWCOMERS_MIN, TIMEOUT_CHECK_MS } from '../../../../src/frontend/s3/pro
 import { ManualClock } from '../../../data/disk/manual-clock.js';
 
 function server(given: GivenLimits) {
-  const [memory, clock, limits] = [new ArrayBuffer(sharedTablesBytes(2)), new ManualClock(), resolveLimits(given)];
+  const memory = new ArrayBuffer(sharedTablesBytes(2));
+const clock = new ManualClock();
+const limits = resolveLimits(given);
   const start = (number: number) => {
     const tables = new WorkerTables(memory, 2, number);
-    const [admission, connections] = [new Admission(limits, tables, clock), new Connections(clock, limits, tables)];
+    const admission = new Admission(limits, tables, clock);
+const connections = new Connections(clock, limits, tables);
     const connect = (group: string) => connections.add(new Socket(), { address: '::1', group, isProxy: false });
     return { tables, admission, connections, connect };
   };

@@ -148,10 +148,13 @@ t.test("ranges of addresses agree with Node's", async (t) => {
   const wrong: string[] = [];
   for (let round = 0; round < 10 * ROUNDS; round++) {
     const family = pick(['ipv4', 'ipv6'] as const);
-    const [base, address, bits] = [makers[family](), makers[family](), random.below(family === 'ipv4' ? 33 : 129)];
+    const base = makers[family]();
+const address = makers[family]();
+const bits = random.below(family === 'ipv4' ? 33 : 129);
     const list = new BlockList();
     list.addSubnet(base, bits, family);
-    const [inner, outer] = [parseNetwork(address), parseNetwork(`${base}/${bits}`)];
+    const inner = parseNetwork(address);
+const outer = parseNetwork(`${base}/${bits}`);
     if ((inner && outer && isWithin(inner, outer)) !== list.check(address, family)) wrong.push(`${address} ${base}/${bits}`);
   }
   t.same(wrong.slice(0, 5), []);

@@ -21,7 +21,8 @@ const KEY = 'd/a';
 
 /** Counts the lookups that reach the owner. */
 function countOpens(store: ObjectStore): { opens: number } {
-  const [counted, open] = [{ opens: 0 }, store.open.bind(store)];
+  const counted = { opens: 0 };
+const open = store.open.bind(store);
   store.open = (...wanted) => {
     counted.opens++;
     return open(...wanted);
@@ -52,8 +53,11 @@ async function seen(store: ServedStore, { bucket }: BucketRig, purpose: Purpose,
 
 t.test('every kind of change shows at once, and until then the owner is not asked', async (t) => {
   const { rig, link, counted } = await open(t);
-  const [{ store, bucket, pool }, { namespace }, other] = [rig, rig.pool, (await linkTo(t, rig)).remote];
-  const [file, folder] = [() => rig.existing(KEY), () => rig.existing('d')];
+  const { store, bucket, pool } = rig;
+const { namespace } = rig.pool;
+const other = (await linkTo(t, rig)).remote;
+  const file = () => rig.existing(KEY);
+const folder = () => rig.existing('d');
   const changes: Record<string, () => Promise<unknown>> = {
     'a PUT': () => rig.put(KEY, 'first'),
     'a PUT of the same size': () => rig.put(KEY, 'again'),
@@ -90,7 +94,8 @@ t.test('every kind of change shows at once, and until then the owner is not aske
   let last = await both(link.remote);
   for (const [name, change] of Object.entries(changes)) {
     await change();
-    const [found, expected] = [await both(link.remote), await both(store)];
+    const found = await both(link.remote);
+const expected = await both(store);
     t.strictSame(found, expected, name);
     t.strictNotSame(expected, last, `${name} changes the answer`);
     await namespace.idle();
@@ -103,7 +108,8 @@ t.test('every kind of change shows at once, and until then the owner is not aske
 t.test('an answer that a commit has overtaken is not kept', async (t) => {
   const { rig, link } = await open(t);
   await rig.put(KEY, 'old');
-  const held: Buffer[] = (link.held = []);
+  const held: Buffer[] = [];
+link.held = held;
   const early = seen(link.remote, rig, 'read');
   await until(() => held.length > 0);
   await rig.put(KEY, 'new');
@@ -172,20 +178,23 @@ t.test('the cache is bounded, and keeps nothing without a count of commits', asy
   await rig.put(KEY);
   const info = must(await rig.store.head(rig.bucket, KEY), 'it was put');
   for (const bytes of [0, SMALL_CONTENT_BYTES]) {
-    const [cache, most] = [new AnswerCache(() => 0), ANSWERS_BYTES_MAX / (ANSWER_OVERHEAD_BYTES + bytes)];
+    const cache = new AnswerCache(() => 0);
+const most = ANSWERS_BYTES_MAX / (ANSWER_OVERHEAD_BYTES + bytes);
     const contents = Array.from({ length: Math.ceil(2.5 * most) }, (_, number) => Buffer.alloc(bytes, number));
     for (const [number, content] of contents.entries()) cache.keep(String(number), 0, { info, content });
     const kept = contents.flatMap((content, number) => cache.get(String(number))?.content?.equals(content) ?? []);
     t.ok(kept.length > 0 && kept.length <= most && kept.every(Boolean), `${kept.length} answers of ${bytes} bytes`);
   }
-  const [cache, off] = [new AnswerCache(() => 0), new AnswerCache(undefined)];
+  const cache = new AnswerCache(() => 0);
+const off = new AnswerCache(undefined);
   cache.keep('huge', 0, { info: { ...info, metadata: new Map([['a', 'b'.repeat(ANSWERS_BYTES_MAX)]]) } });
   off.keep('any', off.validate(), { info });
   t.strictSame([cache.get('huge'), off.get('any')], [undefined, undefined]);
 });
 
 t.test('a request that the cache answers is still authorised, limited and recorded', async (t) => {
-  const [ended, time]: [EndedRequest[], { aheadSeconds: number }] = [[], { aheadSeconds: 0 }];
+  const ended: EndedRequest[] = [];
+const time: { aheadSeconds: number } = { aheadSeconds: 0 };
   const clock = { ...systemClock, now: () => ({ seconds: systemClock.now().seconds + time.aheadSeconds, nanoseconds: 0 }) };
   const rig = await AccessRig.open(t, {
     // The allowance of a rate is never renewed.
@@ -194,14 +203,16 @@ t.test('a request that the cache answers is still authorised, limited and record
     audit: { record: (request) => void ended.push(request) },
   });
   const late = { Condition: { DateGreaterThan: { 'aws:CurrentTime': new Date(Date.now() + 600_000).toISOString() } } };
-  const [reader, stranger] = [await rig.user('reader', allow('s3:GetObject'), deny('s3:GetObject', late)), await rig.user('stranger')];
+  const reader = await rig.user('reader', allow('s3:GetObject'), deny('s3:GetObject', late));
+const stranger = await rig.user('stranger');
   await rig.configure(
     'policy',
     policyOf(allow('s3:GetObject', toEveryone), deny('s3:GetObject', { ...toEveryone, Principal: { AWS: 'arn:aws:iam:::user/stranger' } })),
   );
   await rig.objects.put(KEY, 'content');
   await rig.objects.pool.namespace.idle();
-  const [counted, wanted] = [countOpens(rig.objects.store), { Bucket, Key: KEY }];
+  const counted = countOpens(rig.objects.store);
+const wanted = { Bucket, Key: KEY };
   const { ETag, Body } = await reader.getObject(wanted);
   t.equal(await Body?.transformToString(), 'content');
   t.equal(await (await reader.getObject({ ...wanted, Range: 'bytes=3-' })).Body?.transformToString(), 'tent');

@@ -32,7 +32,8 @@ async function open(t: Test) {
 
 t.test('any range of a file with holes, inline data and overwritten blobs is right', async (t) => {
   const { link, write, reader, isReleased } = await open(t);
-  const [random, expected] = [seededRandom(1), Buffer.concat([CONTENT], 1000 * KiB)];
+  const random = seededRandom(1);
+const expected = Buffer.concat([CONTENT], 1000 * KiB);
   for (let count = 0; count <= 40; count++) {
     const data = pattern(1 + random.below(count % 4 === 0 ? 30 * KiB : 500), count);
     const offset = count === 40 ? expected.length - data.length : random.below(expected.length - data.length);
@@ -58,7 +59,8 @@ t.test('any range of a file with holes, inline data and overwritten blobs is rig
 
 t.test('a read keeps its version while the mount overwrites the file (I5)', async (t) => {
   const { rig, write, reader, isReleased } = await open(t);
-  const [object, pieces] = [await reader(), [] as Buffer[]];
+  const object = await reader();
+const pieces: Buffer[] = [];
   for await (const piece of object.read(0, CONTENT.length)) {
     if (pieces.push(Buffer.from(piece)) > 1) continue;
     await write(0, pattern(CONTENT.length, 2));
@@ -73,7 +75,8 @@ t.test('a read keeps its version while the mount overwrites the file (I5)', asyn
 t.test('an unreadable blob fails the read, and leaves nothing pinned', async (t) => {
   const { rig, reader, isReleased } = await open(t);
   const { storage } = rig.pool;
-  const [read, object] = [storage.read.bind(storage), await reader()];
+  const read = storage.read.bind(storage);
+const object = await reader();
   let reads = 0;
   storage.read = (...wanted) => (++reads === 3 ? Promise.reject(new OperatingError('EIO', 'lost')) : read(...wanted));
   t.equal(await codeOf(() => contentOfReader(object)), 'EIO');

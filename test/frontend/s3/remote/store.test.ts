@@ -58,7 +58,8 @@ t.test('a new worker gets its settings in parts, and serves only when it has all
   await accounts.edit((edit) => Array.from({ length: count }, (_, number) => edit.putUser({ ...USER, name: `u${number}` })));
   const link = new LinkedStore(rig.store, systemClock);
   t.teardown(() => link.kill());
-  const held: Buffer[] = (link.held = []);
+  const held: Buffer[] = [];
+link.held = held;
   const users = link.remote.refresh()?.then(() => link.remote.accounts.users().length);
   await until(() => held.length === 2);
   link.held = held.splice(0, 1);
@@ -102,7 +103,10 @@ t.test('a wrong handle, place or range fails only its call', async (t) => {
   const { channel } = link;
   await rig.put('a', LARGE);
   const bucket: BucketName = ['photos', rig.bucket.directory, 'main'];
-  const [reader, range, draft, unknown] = [1001, 1002, 1003, 1004];
+  const reader = 1001;
+const range = 1002;
+const draft = 1003;
+const unknown = 1004;
   await channel.call('open', bucket, 'a', undefined, reader, 'handle');
   await channel.call('beginRange', reader, range, 0, 10);
   await channel.call('draft', draft, [bucket, 'b', LARGE.length, undefined, undefined, undefined]);
@@ -155,7 +159,8 @@ t.test('a wrong handle, place or range fails only its call', async (t) => {
 
 t.test('the owner releases all that a dead worker held (I10)', async (t) => {
   const { rig, link } = await open(t);
-  const [{ remote }, { bucket, pool }] = [link, rig];
+  const { remote } = link;
+const { bucket, pool } = rig;
   await rig.put('read', LARGE);
   const reader = must(await remote.open(bucket, 'read', undefined, 'read'), 'it was put');
   t.ok((await contentOfReader(reader)).equals(LARGE));
@@ -184,7 +189,8 @@ t.test('the owner releases all that a dead worker held (I10)', async (t) => {
 });
 
 t.test('a dead worker is released although its copies from another partition wait for each other', async (t) => {
-  const [rig, slots] = [await BucketRig.open(t), new Semaphore(1)];
+  const rig = await BucketRig.open(t);
+const slots = new Semaphore(1);
   await rig.put('large', LARGE);
   const source = { bucket: rig.bucket, store: remoteSource(sourceMethods(rig.store), slots) };
   const link = new LinkedStore(rig.store, systemClock, { exist: async () => true, buckets: async () => [], source: async () => source });

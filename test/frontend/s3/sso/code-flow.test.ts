@@ -5,7 +5,8 @@ import { systemClock as clock, systemRandom as random } from '../../../../src/ba
 import { beginSignIn, finishSignIn } from '../../../../src/frontend/s3/sso/code-flow.js';
 import { FakeProvider } from './fake-provider.js';
 
-const [clientId, redirectUri] = ['12-ab.apps.example', 'http://127.0.0.1/sso/callback'];
+const clientId = '12-ab.apps.example';
+const redirectUri = 'http://127.0.0.1/sso/callback';
 const idp = await FakeProvider.start(t);
 idp.metadata = Object.fromEntries(['authorization', 'token', 'userinfo'].map((name) => [`${name}_endpoint`, `${idp.issuer}/${name}`]));
 Object.assign(idp.metadata, { id_token_signing_alg_values_supported: ['ES256'] });
@@ -18,7 +19,8 @@ async function signIn(claims: object, change: Partial<SettingsChange> = {}) {
   const { url, flow } = await beginSignIn(provider, { clock, random }, { redirectUri, again: false });
   const { state, nonce } = Object.fromEntries(new URL(url).searchParams);
   idp.fault = (response) => {
-    const [{ url: path, headers }, json] = [response.req, { 'content-type': 'application/json' }];
+    const { url: path, headers } = response.req;
+const json = { 'content-type': 'application/json' };
     const tokens = { token_type: 'Bearer', access_token: 'a', id_token: idp.token({ aud: clientId, nonce, ...claims }) };
     if (path === '/realm/userinfo') response.writeHead(401, { 'www-authenticate': 'Bearer error="invalid_token"' }).end();
     else if (headers.authorization === `Basic ${btoa(`${clientId}:top-se_cr~et`)}`)

@@ -46,7 +46,8 @@ export class RealProvider {
     private readonly options: RealProviderOptions,
   ) {
     this.issuer = `https://localhost:${(server.address() as AddressInfo).port}`;
-    [this.caFile, this.secretFile] = [join(folder, 'cert'), join(folder, 'secret')];
+    this.caFile = join(folder, 'cert');
+this.secretFile = join(folder, 'secret');
     this.#answer = this.#create();
     server.on('request', (request, response) => void (this.isDown ? response.destroy() : this.#answer(request, response)));
   }
@@ -54,7 +55,8 @@ export class RealProvider {
   static async start(t: Teardown, options: RealProviderOptions): Promise<RealProvider> {
     const folder = await mkdtemp(join(tmpdir(), 'ostraka-'));
     t.teardown(() => rm(folder, { recursive: true, force: true }));
-    const [key, cert] = [join(folder, 'key'), join(folder, 'cert')];
+    const key = join(folder, 'key');
+const cert = join(folder, 'cert');
     const subject = ['-subj', '/CN=localhost', '-addext', 'subjectAltName=DNS:localhost'];
     await run('openssl', ['req', '-x509', '-newkey', 'rsa:2048', '-nodes', '-days', '2', ...subject, '-keyout', key, '-out', cert]);
     await writeFile(join(folder, 'secret'), `${CLIENT_SECRET}\n`);

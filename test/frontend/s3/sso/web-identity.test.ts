@@ -19,7 +19,8 @@ import { mutate, until } from '../server-rig.js';
 import { assuming, callSts, EARLY, LATE, putRole, replyOf, shiftedClock, type Parameters, type StsReply } from '../sts/fixture.js';
 import { CLIENT, FakeProvider, newKey, signerOf } from './fake-provider.js';
 
-const [Bucket, SECRET] = ['photos', 'the secret of the client'];
+const Bucket = 'photos';
+const SECRET = 'the secret of the client';
 let skippedMs = 0;
 /** Ends the latest request to a provider, as its timeout would. */
 let timeOut = (): void => undefined;
@@ -36,7 +37,8 @@ const ended: EndedRequest[] = [];
 const audit = { record: (request: EndedRequest) => ended.push(request) };
 const rig = await AccessRig.open(t, { clock, audit, limits: { failures: 1_000_000, address_failures: 1_000_000 } });
 const { accounts } = rig.objects.store;
-const [idp, stranger] = [await FakeProvider.start(t), await FakeProvider.start(t)];
+const idp = await FakeProvider.start(t);
+const stranger = await FakeProvider.start(t);
 const ISSUER = idp.issuer.replace('http://', '');
 await rig.objects.put('a');
 
@@ -63,11 +65,9 @@ const get = (client: S3, Key = 'a'): Promise<string> =>
   codeOf(client.getObject({ Bucket, Key }).then(({ Body }) => Body?.transformToString()));
 const put = (client: S3, Key = 'new'): Promise<string> => codeOf(client.putObject({ Bucket, Key, Body: 'x' }));
 const rights = async (client: S3): Promise<string[]> => [await get(client), await put(client)];
-const [READS, WRITES, BOTH] = [
-  ['none', 'AccessDenied'],
-  ['AccessDenied', 'none'],
-  ['none', 'none'],
-];
+const READS = ['none', 'AccessDenied'];
+const WRITES = ['AccessDenied', 'none'];
+const BOTH = ['none', 'none'];
 
 await putGroup('staff', 'read-only');
 await putGroup('writers', 'write-only');
@@ -134,7 +134,8 @@ t.test('a token with a wrong issuer, audience, signature, algorithm or time is r
 t.test('odd claims and damaged tokens crash nothing', async (t) => {
   const odd = { sub: '\ud800\n'.repeat(100), preferred_username: { a: [] }, groups: [null, 1, ['x'], '__proto__', 'staff'], policy: true };
   t.same(await rights(await signIn(odd)), READS);
-  const [random, { credentials }] = [seededRandom(1), await exchange(idp.token())];
+  const random = seededRandom(1);
+const { credentials } = await exchange(idp.token());
   const outcomes = new Set<string>();
   for (let i = 0; i < 30; i++) outcomes.add((await exchange(mutate(random, Buffer.from(idp.token().slice(0, -4))).toString())).outcome);
   t.same(
@@ -159,7 +160,8 @@ t.test('claims name groups and policies', async (t) => {
   await configure({ groupMap: [{ value: '*', group: 'staff' }] });
   t.same(await rights(await signIn({ groups: undefined })), READS);
   await putPolicy('home', allow('s3:PutObject', { Resource: 'arn:aws:s3:::photos/${jwt:preferred_username}/*' }));
-  const [alice, star] = [await signIn({ policy: 'home' }), await signIn({ policy: 'home', preferred_username: '*' })];
+  const alice = await signIn({ policy: 'home' });
+const star = await signIn({ policy: 'home', preferred_username: '*' });
   t.same([await put(alice, 'alice/x'), await put(alice, 'bob/x'), await put(star, 'alice/x')], ['none', 'AccessDenied', 'AccessDenied']);
 });
 
@@ -180,7 +182,8 @@ t.test('a person is neither the stored user nor another person of the same name'
   const local = await rig.user('alice', 'own-buckets');
   await local.createBucket({ Bucket: 'of-local' });
   const named = (sub: string): Promise<S3> => signIn({ sub, groups: [], policy: 'own-buckets' });
-  const [person, namesake] = [await named('alice'), await named('id-2')];
+  const person = await named('alice');
+const namesake = await named('id-2');
   await person.createBucket({ Bucket: 'of-person' });
   const lists = (client: S3): Promise<string[]> =>
     Promise.all(['of-local', 'of-person'].map((Bucket) => codeOf(client.listObjects({ Bucket }))));
@@ -252,7 +255,9 @@ t.test('a removal takes effect at once on credentials and on sessions of the con
   await putPolicy('no-reads', deny('s3:GetObject'));
   await putGroup('guests');
   await configure({ adminGroups: ['admins'] });
-  const [barred, guest, plain] = [await signIn({ policy: 'no-reads' }), await signIn({ groups: ['staff', 'guests'] }), await signIn()];
+  const barred = await signIn({ policy: 'no-reads' });
+const guest = await signIn({ groups: ['staff', 'guests'] });
+const plain = await signIn();
   const cookies = [enter('admins'), enter('guests'), enter('staff')];
   t.same(roles(...cookies), ['operator', 'user', 'user']);
   t.throws(() => enter('other'), /no group and no policy/);

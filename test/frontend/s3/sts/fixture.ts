@@ -25,7 +25,8 @@ export interface StsOptions {
 }
 
 /** A session of 900 seconds that begins at EARLY has expired at LATE. The server accepts the real time in a signature at both. */
-export const [EARLY, LATE] = [-500, 500];
+export const EARLY = -500;
+export const LATE = 500;
 
 export function shiftedClock(): Clock & { offsetSeconds: number } {
   return {

@@ -18,7 +18,9 @@ import { codeOf } from '../operations/fixture.js';
 import { mutate, until } from '../server-rig.js';
 import { assuming, callSts, putRole, replyOf, shiftedClock, type Parameters, type StsOptions, type StsReply } from './fixture.js';
 
-const [Bucket, Key, ANN] = ['photos', 'a', 'ANN'.padEnd(20, 'X')];
+const Bucket = 'photos';
+const Key = 'a';
+const ANN = 'ANN'.padEnd(20, 'X');
 const clock = shiftedClock();
 const ended: EndedRequest[] = [];
 const rig = await AccessRig.open(t, { clock, signatureV2: true, audit: { record: (request) => ended.push(request) } });
@@ -41,7 +43,8 @@ t.test("a role replaces the user's policies, and a session token keeps them", as
   const reply = await assume();
   t.match(reply.text, /^<\?xml.*\n<AssumeRoleResponse xmlns="https:\/\/sts.amazonaws.com\/doc\/2011-06-15\/"><AssumeRoleResult><Cred/);
   t.match(reply.credentials.accessKeyId, /^ASIA[A-Z2-7]{16}$/);
-  const [role, session] = [rig.client(reply.credentials), await clientOf(callSts(rig, ann, 'GetSessionToken', {}, { method: 'GET' }))];
+  const role = rig.client(reply.credentials);
+const session = await clientOf(callSts(rig, ann, 'GetSessionToken', {}, { method: 'GET' }));
   t.same([await get(role), await put(role), await get(session), await put(session)], ['none', 'AccessDenied', 'AccessDenied', 'none']);
   const arns = await Promise.all(
     [ann, session, role].map(async (client) => (await callSts(rig, client, 'GetCallerIdentity')).field('Arn')),
@@ -158,7 +161,8 @@ t.test('every way to sign takes a token', async (t) => {
   const { accessKeyId: id, secretAccessKey: secret, sessionToken: token } = credentials;
   const v2 = (date: string): string =>
     createHmac('sha1', secret).update(`GET\n\n\n${date}\nx-amz-security-token:${token}\n/photos/a`).digest('base64');
-  const [date, Expires] = [new Date().toUTCString(), String(clock.now().seconds + 3600)];
+  const date = new Date().toUTCString();
+const Expires = String(clock.now().seconds + 3600);
   const headers = { date, 'x-amz-security-token': token, authorization: `AWS ${id}:${v2(date)}` };
   t.equal(await outcomeOf(`${rig.url}/photos/a`, { headers }), 'ok');
   const query = new URLSearchParams({ AWSAccessKeyId: id, Expires, Signature: v2(Expires), 'x-amz-security-token': token });

@@ -76,7 +76,8 @@ t.test('versions and delete markers', async (t) => {
 t.test('each operation acts on the version that it names', async (t) => {
   const Bucket = await versioned('named');
   const object = { Bucket, Key };
-  const [VersionId, newer] = [await put(Bucket, 'old'), await put(Bucket, 'newer')];
+  const VersionId = await put(Bucket, 'old');
+const newer = await put(Bucket, 'newer');
   const old = { ...object, VersionId };
   const TagSet = [{ Key: 'k', Value: 'v' }];
   t.has(await s3.putObjectTagging({ ...old, Tagging: { TagSet } }), { VersionId });
@@ -135,8 +136,11 @@ t.test('a listing of versions has the same items with any page size', async (t) 
 });
 
 t.test('a lock is refused where it would not be enforced', async (t) => {
-  const [plain, Bucket] = [await versioned('plain'), await versioned('strict', true)];
-  const [mode, until, hold] = ['x-amz-object-lock-mode', 'x-amz-object-lock-retain-until-date', 'x-amz-object-lock-legal-hold'];
+  const plain = await versioned('plain');
+const Bucket = await versioned('strict', true);
+  const mode = 'x-amz-object-lock-mode';
+const until = 'x-amz-object-lock-retain-until-date';
+const hold = 'x-amz-object-lock-legal-hold';
   const good = { [mode]: 'COMPLIANCE', [until]: '2131-05-17T02:00:00.1234567+02:00' };
   const send = (headers: Record<string, string>, bucket = Bucket): Promise<string> =>
     rig.raw({ method: 'PUT', path: `/${bucket}/${Key}`, headers });

@@ -11,8 +11,8 @@ import { type Page, visitSite } from './visit.js';
 const rig = await ServedRig.open(t);
 const { s3, objects } = rig;
 const server = await startS3Server({
-  ...{ store: objects.store, host: '127.0.0.1', port: 0, region: 'us-east-1', signatureV2: false, limits: { failures: 1_000_000 } },
-  ...{ clock: systemClock, random: systemRandom, log: () => undefined },
+  store: objects.store, host: '127.0.0.1', port: 0, region: 'us-east-1', signatureV2: false, limits: { failures: 1_000_000 },
+  clock: systemClock, random: systemRandom, log: () => undefined,
   websites: { domain: 'sites.test', reserved: () => ['console.test'] },
 });
 
@@ -145,7 +145,8 @@ t.test("an object's redirect", async (t) => {
 
 t.test('CORS rules apply', async (t) => {
   await s3.putBucketCors({ Bucket, CORSConfiguration: { CORSRules: [{ AllowedMethods: ['GET'], AllowedOrigins: ['http://a.test'] }] } });
-  const [asked, headers] = [{ origin: 'http://a.test' }, { 'access-control-allow-origin': 'http://a.test' }];
+  const asked = { origin: 'http://a.test' };
+const headers = { 'access-control-allow-origin': 'http://a.test' };
   t.match(await visit('/', asked), { status: 200, headers });
   t.match(await visit('/', { ...asked, 'access-control-request-method': 'GET' }, 'OPTIONS'), { status: 200, headers });
 });
@@ -156,8 +157,8 @@ t.test('the host names the bucket, and is never one of the console', async (t) =
     await configure({ RedirectAllRequestsTo: { HostName: 'a.test' } }, name);
   }
   for (const [host, status] of Object.entries({
-    ...{ 'PHOTOS.sites.test.': 200, 'photos.localhost:1': 200, 'www.blog.test': 301, 'other.test': 404 },
-    ...{ 'console.test:80': 403, 'Console.Test.': 403, localhost: 400, '127.0.0.1': 400, '[::1]': 400, photos: 400, 'sites.test': 400 },
+    'PHOTOS.sites.test.': 200, 'photos.localhost:1': 200, 'www.blog.test': 301, 'other.test': 404,
+    'console.test:80': 403, 'Console.Test.': 403, localhost: 400, '127.0.0.1': 400, '[::1]': 400, photos: 400, 'sites.test': 400,
     'evil.test/.sites.test': 400,
   }))
     t.match(await visitSite(server.url, host, '/'), { status }, host);

@@ -68,7 +68,8 @@ t.test('a worker that is killed under load', async (t) => {
   const s3 = await S3Pool.create(t, TWO_WORKERS);
   const { pool } = s3;
   await s3.client.send(new CreateBucketCommand({ Bucket }));
-  const [daemon, empty] = [await pool.pid(), await pool.status()];
+  const daemon = await pool.pid();
+const empty = await pool.status();
   const at = (key: string): string => pool.at(Bucket, key);
   const mount = {
     worker: 0,
@@ -81,7 +82,8 @@ t.test('a worker that is killed under load', async (t) => {
     const writers = [new Writer('mount', 300_000, mount)];
     for (const pid of pids) for (const bytes of SIZES) writers.push(new Writer(`${pid}-${bytes}`, bytes, await Line.to(s3, pid)));
     // The victim also has a draft with stored blobs, and a reader of an object that is deleted.
-    const [reading, writing] = [await Line.to(s3, victim), await Line.to(s3, victim)];
+    const reading = await Line.to(s3, victim);
+const writing = await Line.to(s3, victim);
     await reading.put('deleted', HUGE);
     const { Body } = await reading.client.send(new GetObjectCommand({ Bucket, Key: 'deleted' }));
     await rm(at('deleted'));
@@ -152,7 +154,8 @@ t.test('workers of an encrypted pool that fail, hang, cannot start and lose thei
 
   await t.test('a TypeError in a handler ends only its worker', async (t) => {
     const [victim = 0, other = 0] = await workerPids(s3);
-    const [failing, spared] = [await Line.to(s3, victim), await Line.to(s3, other)];
+    const failing = await Line.to(s3, victim);
+const spared = await Line.to(s3, other);
     t.match(await outcomeOf(failing.get('bug!secret-name')), BROKEN);
     t.strictSame([String(await spared.get('a')), await spared.reachesWorker()], ['a', true]);
     t.equal((await replacementOf(s3, victim))[0], other);

@@ -22,7 +22,8 @@ async function limitedTo(...limits: string[]): Promise<[Line, Line]> {
 await t.test('requests, of which a dead worker keeps none', async (t) => {
   const lines = await limitedTo('key-requests=2');
   const further = [await Line.to(s3, lines[0].worker), await Line.to(s3, lines[1].worker)] as const;
-  const [cut, held] = [lines[0].startPut('a', DATA), lines[1].startPut('b', DATA)];
+  const cut = lines[0].startPut('a', DATA);
+const held = lines[1].startPut('b', DATA);
   await untilInFlight(s3, 2);
   for (const line of further) t.equal(await outcomeOf(line.put('c', DATA)), 'SlowDown');
   await pool.killPid(lines[0].worker);

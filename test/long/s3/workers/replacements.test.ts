@@ -46,7 +46,8 @@ await t.test('a new worker has the known keys of a provider that is down', async
 });
 
 await t.test('a new worker has the last good certificate', async (t) => {
-  const [cert, key] = [pool.scratch('cert'), pool.scratch('key')];
+  const cert = pool.scratch('cert');
+const key = pool.scratch('key');
   const renew = async (): Promise<string> => {
     await run('openssl', [...'req -x509 -nodes -days 2 -newkey ed25519 -subj /CN=test'.split(' '), '-out', cert, '-keyout', key]);
     return new X509Certificate(await readFile(cert)).fingerprint;

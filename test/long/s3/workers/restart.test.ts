@@ -44,7 +44,9 @@ for (const mounted of [true, false])
   await t.test(mounted ? 'a mounted pool' : 'a served pool, with TLS and IPv6', async (t) => {
     const s3 = await S3Pool.create(t, { ...TWO_WORKERS, mounted });
     const { pool } = s3;
-    const [cert, key, policy] = [pool.scratch('cert'), pool.scratch('key'), pool.scratch('policy')];
+    const cert = pool.scratch('cert');
+const key = pool.scratch('key');
+const policy = pool.scratch('policy');
     await mkdir(pool.scratch());
     await writeFile(policy, JSON.stringify({ Version: '2012-10-17', ...PUBLIC }));
     const subject = '-subj /CN=test -addext subjectAltName=DNS:photos.localhost';

@@ -28,8 +28,10 @@ t.test('order of keys is order of elements; keys come apart again', async (t) =>
   const random = seededRandom(1);
   const tuple = (): Tuple => [random.below(3), randomNumber(random), randomBytes(random), randomNumber(random), randomBytes(random)];
   for (let i = 0; i < 20_000; i++) {
-    const [a, b] = [tuple(), tuple()];
-    const [keyA, keyB] = [build(a), build(b)];
+    const a = tuple();
+const b = tuple();
+    const keyA = build(a);
+const keyB = build(b);
     const order = Math.sign(compareTuples(a, b));
     if (Math.sign(Buffer.compare(keyA, keyB)) !== order || Math.sign(compareKeys(keyA, keyB)) !== order)
       t.same([a, keyA], [b, keyB], 'order');

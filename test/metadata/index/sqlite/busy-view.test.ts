@@ -40,7 +40,8 @@ for (const keys of [undefined, testKeys])
     apply();
     const flushing = replica.flush();
     apply();
-    const [expected, second] = [shown(replica.scan(everything)), replica.view(true)];
+    const expected = shown(replica.scan(everything));
+const second = replica.view(true);
     await Promise.all([flushing, write()]);
     await until('the view has its copy', async () => (second as { source?: string }).source === 'own');
     await write();

@@ -107,10 +107,13 @@ t.test('where the log is damaged, cut short or gone, the replica stands and take
 t.test('what was made of a batch is not taken for another one of the same positions', async (t) => {
   const disk = await folderDisk(t);
   const store = new SqliteReplicaStore({ clock: systemClock, log: silent });
-  const [one, two, three] = [await store.open(disk, 'one'), await store.open(disk, 'two'), await store.open(disk, 'three')];
+  const one = await store.open(disk, 'one');
+const two = await store.open(disk, 'two');
+const three = await store.open(disk, 'three');
   const these = filled(emptyPoint, [10, 20]);
   const others = filled(emptyPoint, [30, 40]);
-  const [first, second] = [writtenRun(disk, emptyPoint, these), writtenRun(disk, emptyPoint, others)];
+  const first = writtenRun(disk, emptyPoint, these);
+const second = writtenRun(disk, emptyPoint, others);
   // The third replica has the same log as the first, which is not read again.
   await Promise.all([one.apply(first), three.apply(first), two.apply(second)]);
   const rows = async (replica: typeof one): Promise<string> => {

@@ -79,7 +79,8 @@ t.test('rows that are new and rows that replace others alternate, and all are co
 
 t.test('a batch of more rows than the thread has memory for at once', async (t) => {
   const { store, disk, file } = await place(t);
-  const [first, second] = [await store.open(disk, DIRECTORY), await store.open(disk, 'voter2')];
+  const first = await store.open(disk, DIRECTORY);
+const second = await store.open(disk, 'voter2');
   // Removals are the shortest entries for the rows that they are of. A few rows are written by the first entry and the last.
   const entries: LogEntry[] = [];
   let point = emptyPoint;

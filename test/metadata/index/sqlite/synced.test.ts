@@ -86,7 +86,8 @@ t.test('held entries are read, block no commit, and stay out of the file', async
 
 t.test('a power cut loses no batch', { skip: longOnly }, async (t) => {
   const { disks, images, root } = await TestPool.create(t, { disks: 1, loopBytes: 128 << 20, raw: true });
-  const [cut, mountpoint] = [join(root, 'cut.img'), join(root, 'cut')];
+  const cut = join(root, 'cut.img');
+const mountpoint = join(root, 'cut');
   const replica = await open(join(must(disks[0], 'there is one'), 'replica'), 'one');
   for (let position = 200; position <= 4000; position += 200) {
     await applyUpTo(replica, position);

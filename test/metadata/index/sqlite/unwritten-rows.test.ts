@@ -34,7 +34,8 @@ class Pool {
   /** Some writes to one or two tables. */
   write(): void {
     const random = this.#random;
-    const position = ++this.#position;
+    this.#position++;
+const position = this.#position;
     const tables = [this.key()[0], this.key()[0]];
     const keys = new Map<string, Buffer>();
     for (let count = random.below(5); count >= 0; count--) {
@@ -124,7 +125,8 @@ t.test('each of many keys is found, and none that has the hash of another', asyn
   const rows = new UnwrittenRows();
   let position = 0;
   const put = (key: string): void => {
-    rows.apply(++position, Buffer.from(payloadOf([{ key: Buffer.from(key), value: Buffer.from(`of ${key}`) }])));
+    position++;
+rows.apply(position, Buffer.from(payloadOf([{ key: Buffer.from(key), value: Buffer.from(`of ${key}`) }])));
   };
   // The same by FNV-1a: of one length, and of two.
   const ones = ['declinate', 'costarring'];

@@ -88,7 +88,8 @@ t.test('a tally follows the writes on both sides of its key', async (test) => {
   let steps = 0;
   for (let next = file.verifyNext(tally, () => undefined); next !== undefined; next = file.verifyNext(tally, () => undefined)) {
     ({ tally } = next);
-    write(payloadOf(churn(++steps, PER_ENTRY - 100)), 2 * steps);
+    steps++;
+write(payloadOf(churn(steps, PER_ENTRY - 100)), 2 * steps);
     write(payloadOf([{ key: Buffer.from(tally.through), value: undefined }]), 2 * steps + 1);
   }
   test.ok(steps > 5, `${steps} steps`);

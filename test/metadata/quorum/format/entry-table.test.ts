@@ -41,7 +41,8 @@ class Log {
       const before = this.known.at(-1)?.record.point ?? this.base;
       if (this.#inFile >= 900) {
         append();
-        this.table.addFile({ id: { epoch: 1, sequence: ++this.#sequence }, base: before });
+        this.#sequence++;
+this.table.addFile({ id: { epoch: 1, sequence: this.#sequence }, base: before });
         this.#inFile = 0;
         this.#offset = 4096;
       }

@@ -102,14 +102,16 @@ t.test("a voter's forged entry is replaced from the other voters", async (t) => 
   // The forged entries continue the chain, and make this log the longest.
   const { table } = await readVoter(world.openDisk(1), { poolId, voter: 1 });
   const place = table.place(position);
-  let [point, offset] = [must(table.pointAt(position - 1), 'it is in the log'), place.offset];
+  let point = must(table.pointAt(position - 1), 'it is in the log');
+let offset = place.offset;
   for (let count = 0; count < 5; count++) {
     const record = encodeRecord(point, log.epoch, 'data', 0, Buffer.from('forged'), testCipher('log', otherKeys));
     world
       .medium(1)
       .file(voterPath(logName(place.file)))
       .write(offset, record.bytes);
-    [point, offset] = [record.point, offset + record.bytes.length];
+    point = record.point;
+offset = offset + record.bytes.length;
   }
   const lastWith = async (cipher?: MessageCipher): Promise<number> =>
     (await readVoter(world.openDisk(1), { poolId, voter: 1, cipher })).table.lastPosition;

@@ -110,7 +110,9 @@ export class Trial {
     const direct = s3ClientOf(relay.endpoint, rig.credentials, false);
     // This also proves that the daemon answers such requests while it leads.
     const bucket = await this.#bucketOf(direct);
-    const [read, overwritten, deleted] = [`${bucket}/read`, `${bucket}/overwritten`, `${bucket}/deleted`];
+    const read = `${bucket}/read`;
+const overwritten = `${bucket}/overwritten`;
+const deleted = `${bucket}/deleted`;
     for (const pid of [node, ...daemons]) kill(pid, 'SIGSTOP');
     const stoppedMs = Date.now();
     await this.#takeOver('the leader was stopped', host);

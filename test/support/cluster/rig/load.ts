@@ -46,7 +46,8 @@ export class History {
   #values = 0;
 
   newValue(bytes: number): string {
-    return `v${++this.#values}-${bytes}`;
+    this.#values++;
+return `v${this.#values}-${bytes}`;
   }
 
   async get(client: S3Client, path: string): Promise<Value | undefined> {

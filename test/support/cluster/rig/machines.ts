@@ -35,7 +35,8 @@ export class Machines {
     await script('bin/ssh', `host=$1; shift; NODE_WORDS= exec ${root}/on-$host "$*"`);
     await script('detach', detachOtherMounts(root));
     for (let number = 1; number <= count; number++) {
-      const [name, place] = [`h${number}`, await network.addHost(number, join(root, 'network'))];
+      const name = `h${number}`;
+const place = await network.addHost(number, join(root, 'network'));
       const folder = machines.folder(name);
       machines.#places.set(name, place);
       await machines.destroy(name);

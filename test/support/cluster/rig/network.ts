@@ -52,7 +52,8 @@ export class Network {
     holder.unref();
     const pid = String(holder.pid);
     await until('the namespace exists', async () => (await readFile(`/proc/${pid}/comm`, 'utf8')) === 'sleep\n', 60_000, 10);
-    const link = `port${++links}`;
+    links++;
+const link = `port${links}`;
     const host = { address: `${this.#subnet}.${number}`, prefix: ['nsenter', '--target', pid, '--net'], link };
     await ip(
       [],

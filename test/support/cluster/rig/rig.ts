@@ -228,7 +228,8 @@ export class Rig {
   }
 
   async #addHost(index: number): Promise<Host> {
-    const name = `host${++this.#created}`;
+    this.#created++;
+const name = `host${this.#created}`;
     const folder = join(this.root, name);
     await mkdir(folder);
     const place = await this.network.addHost(index + 1, `${folder}-network`);
@@ -241,8 +242,8 @@ export class Rig {
     const { name, index, address } = host;
     await this.ostraka(
       host,
-      ...['cluster', 'join', NAME, ...this.etcd.arguments, '--advertise', `https://${address}:${PORTS.peers}`],
-      ...['--node', name, '--zone', `zone${index}`, '--listen', `${address}:${PORTS.s3}`],
+      'cluster', 'join', NAME, ...this.etcd.arguments, '--advertise', `https://${address}:${PORTS.peers}`,
+      '--node', name, '--zone', `zone${index}`, '--listen', `${address}:${PORTS.s3}`,
       ...(this.options.secure === true ? [...this.#keyArguments, '--remember-key-file'] : []),
     );
   }

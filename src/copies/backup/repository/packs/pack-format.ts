@@ -92,7 +92,8 @@ export const coversAll = (ranges: Ranges, needed: Ranges): boolean => subtract(n
 export function subtract(ranges: Ranges, others: Ranges): number[] {
   const left: number[] = [];
   for (const [start, end] of eachRange(ranges)) {
-    const [from, to] = [rank(others, start), rank(others, end - 1)];
+    const from = rank(others, start);
+const to = rank(others, end - 1);
     if (from % 2 === 0) left.push(start);
     for (let at = from; at < to; at++) left.push(others[at] ?? 0);
     if (to % 2 === 0) left.push(end);
@@ -102,21 +103,25 @@ export function subtract(ranges: Ranges, others: Ranges): number[] {
 
 /** Yields the ranges of a pack as extents, in groups that fit one read. */
 export function* readsOf(pack: PackId, ranges: Ranges): Generator<readonly Extent[], void, undefined> {
-  let [group, total] = [[] as Extent[], 0];
+  let group: Extent[] = [];
+let total = 0;
   for (const [start, end] of eachRange(ranges))
     for (let offset = start; offset < end;) {
       const bytes = Math.min(end - offset, READ_BYTES - total);
       group.push({ pack, offset, bytes });
-      [offset, total] = [offset + bytes, total + bytes];
+      offset = offset + bytes;
+total = total + bytes;
       if (total < READ_BYTES && group.length < WINDOW_CHANGES) continue;
       yield group;
-      [group, total] = [[], 0];
+      group = [];
+total = 0;
     }
   if (group.length > 0) yield group;
 }
 
 export function addRange(ranges: number[], start: number, end: number): void {
-  const [from, to] = [rank(ranges, start - 1), rank(ranges, end)];
+  const from = rank(ranges, start - 1);
+const to = rank(ranges, end);
   ranges.splice(from, to - from, ...(from % 2 === 0 ? [start] : []), ...(to % 2 === 0 ? [end] : []));
 }
 
@@ -132,7 +137,9 @@ export function encodeIndex({ salt, frameBytes, ranges, table }: PackIndex): Buf
 /** @throws DecodeError */
 export function decodeIndex(content: Buffer): PackIndex {
   const reader = new ByteReader(content);
-  const [salt, frameBytes, count] = [reader.bytes(SALT_BYTES), reader.varint(), reader.varint()];
+  const salt = reader.bytes(SALT_BYTES);
+const frameBytes = reader.varint();
+const count = reader.varint();
   if (frameBytes === 0 || frameBytes > FRAME_BYTES_MAX) throw new DecodeError('invalid size of a frame');
   const ranges: number[] = [];
   while (ranges.length < 2 * count) ranges.push((ranges.at(-1) ?? 0) + reader.varint());

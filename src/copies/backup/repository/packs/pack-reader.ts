@@ -93,7 +93,9 @@ export class PackReader {
     try {
       if (content === undefined) throw new DecodeError('not authentic');
       const index = decodeIndex(content);
-      const [key, contentBytes, positions] = [this.sealer.keyOf(index.salt), rangeBytes(index.ranges), [0]];
+      const key = this.sealer.keyOf(index.salt);
+const contentBytes = rangeBytes(index.ranges);
+const positions = [0];
       for (const [from, to] of eachRange(index.ranges)) positions.push((positions.at(-1) ?? 0) + to - from);
       const offsets = frameOffsets({ ...index, key, contentBytes, first: 0 });
       if (offsets === undefined) throw new DecodeError('invalid table');
@@ -282,7 +284,8 @@ export class PackReader {
 
   /** Reads extents of any packs, past the cache of frames. It leaves out the parts that cannot be read. */
   async readAll(extents: readonly Extent[]): Promise<Map<Extent, Found[]>> {
-    const [byPack, found] = [new Map<PackId, Extent[]>(), new Map<Extent, Found[]>()];
+    const byPack = new Map<PackId, Extent[]>();
+const found = new Map<Extent, Found[]>();
     for (const extent of extents) if (byPack.get(extent.pack)?.push(extent) === undefined) byPack.set(extent.pack, [extent]);
     await inParallel([...byPack], limits.REQUESTS_MAX, async ([id, own]) => {
       own.sort((a, b) => a.offset - b.offset);
@@ -308,7 +311,8 @@ export class PackReader {
   #readFrames({ pack: id, offset, bytes }: Extent): Promise<Buffer> {
     return this.#with(id, async (pack) => {
       const position = this.#positionOf(pack, offset, bytes);
-      const [first, end] = [Math.floor(position / pack.frameBytes), Math.ceil((position + bytes) / pack.frameBytes)];
+      const first = Math.floor(position / pack.frameBytes);
+const end = Math.ceil((position + bytes) / pack.frameBytes);
       const frames = await Promise.all(Array.from({ length: end - first }, (_, at) => this.#frame(pack, first + at, end)));
       const start = position - first * pack.frameBytes;
       return (frames.length === 1 ? (frames[0] as Buffer) : Buffer.concat(frames)).subarray(start, start + bytes);
@@ -322,7 +326,8 @@ export class PackReader {
     const nameOf = (frame: number): string => `${frame} ${salt}`;
     const known = this.#frames.get(nameOf(first));
     if (known !== undefined) return known;
-    let [before, end] = [0, first + 1];
+    let before = 0;
+let end = first + 1;
     while (before < limits.READ_AHEAD_FRAMES && this.#frames.has(nameOf(first - before - 1))) before++;
     while (end < Math.min(pack.offsets.length - 1, Math.max(wanted, first + before)) && !this.#frames.has(nameOf(end))) end++;
     const fetched = this.#fetch(pack, first, end);

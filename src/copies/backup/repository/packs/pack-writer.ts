@@ -78,7 +78,8 @@ export class PackBuilder {
   }
 
   #encode(): void {
-    const [buffer, part] = [this.#buffer, Math.ceil(this.contentBytes / ENCODE_BYTES) - 1];
+    const buffer = this.#buffer;
+const part = Math.ceil(this.contentBytes / ENCODE_BYTES) - 1;
     if (buffer === undefined) return;
     this.#buffer = undefined;
     const content = buffer.subarray(0, this.contentBytes - part * ENCODE_BYTES);

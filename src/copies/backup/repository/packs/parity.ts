@@ -69,7 +69,8 @@ function rebuild(shards: readonly Buffer[], isGood: (shard: number) => boolean):
 export function parityOf(body: readonly Buffer[], m: number): Buffer[] {
   if (m === 0) return [];
   const layout = new Layout(lengthOf(body), m);
-  const [parity, table] = [Buffer.allocUnsafeSlow(m * layout.shardBytes), new ByteWriter(layout.tableBytes)];
+  const parity = Buffer.allocUnsafeSlow(m * layout.shardBytes);
+const table = new ByteWriter(layout.tableBytes);
   const shards = [...layout.shards(body, DATA_SHARDS), ...layout.shards([parity], m)];
   rebuild(shards, (shard) => shard < DATA_SHARDS);
   for (let column = 0; column < layout.columns; column++) for (const cell of cellsAt(shards, column)) table.u32(checksumOf(cell));
@@ -98,7 +99,8 @@ export function repaired(object: Buffer): { readonly body: Buffer; readonly wasI
   const layout = findLayout(object);
   if (layout === undefined) return undefined;
   const { bodyBytes, tableBytes, m, label } = layout;
-  const [body, rest] = [object.subarray(0, bodyBytes), object.subarray(bodyBytes)];
+  const body = object.subarray(0, bodyBytes);
+const rest = object.subarray(bodyBytes);
   const table = Buffer.concat([rest.subarray(LABEL_BYTES)], tableBytes);
   const shards = [...layout.shards([body], DATA_SHARDS), ...layout.shards([rest.subarray(LABEL_BYTES + tableBytes)], m)];
   let wasIntact = label.equals(rest.subarray(0, LABEL_BYTES)) && label.equals(object.subarray(layout.totalBytes - LABEL_BYTES));

@@ -38,7 +38,8 @@ export function frameOffsets({ frameBytes, contentBytes, table }: Frames): Uint3
   if (table.length !== tableBytes(contentBytes, frameBytes)) return undefined;
   const offsets = new Uint32Array(table.length / 2 + 1);
   for (let frame = 0, end = 0; 2 * frame < table.length; frame++) {
-    const [compressed, bytes] = [table.readUInt16LE(2 * frame), Math.min(frameBytes, contentBytes - frame * frameBytes)];
+    const compressed = table.readUInt16LE(2 * frame);
+const bytes = Math.min(frameBytes, contentBytes - frame * frameBytes);
     if (compressed >= bytes) return undefined;
     offsets[frame + 1] = end += (compressed === 0 ? bytes : compressed) + TAG_BYTES;
   }
@@ -126,7 +127,8 @@ export class Sealer {
     const contentBytes = block.readUInt32LE(SALT_BYTES);
     if (contentBytes > BLOCK_BYTES_MAX) return undefined;
     const tableEnd = BLOCK_HEAD_BYTES + tableBytes(contentBytes, BLOCK_FRAME_BYTES);
-    const [key, table] = [this.#blockKey(block, name), block.subarray(BLOCK_HEAD_BYTES, tableEnd)];
+    const key = this.#blockKey(block, name);
+const table = block.subarray(BLOCK_HEAD_BYTES, tableEnd);
     return decodeFrames({ key, frameBytes: BLOCK_FRAME_BYTES, first: 0, contentBytes, table }, block.subarray(tableEnd));
   }
 }
