@@ -109,8 +109,8 @@ export class Daemon {
       },
     });
     this.#pool = pool;
-    const { objects, rangeParts: parts } = pool.namespace;
-    const store = this.#options.front?.wholeStore({ parts, checkpoint: async () => pool.log.external?.renewCheckpoint() }) ?? objects;
+    const { objects, rangeDependencies: dependencies } = pool.namespace;
+    const store = this.#options.front?.wholeStore({ dependencies, checkpoint: async () => pool.log.external?.renewCheckpoint() }) ?? objects;
     objects.changes.isMountAway = () => mountpoint !== undefined && (this.#session.mount === undefined || this.#suspended);
     const audit = new AuditLog({
       folder: paths.audit,

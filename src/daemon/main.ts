@@ -197,7 +197,7 @@ async function main([name = '', mountpoint = '', options = '', work]: readonly s
     // The mount of a cluster has no keys.
     isEncrypted = keys !== undefined || (definition.cluster !== undefined && definition.encryption !== undefined);
     // A cluster's processes must not starve a local member of etcd.
-    if (definition.cluster === undefined) nativeIo().goBefore(DAEMON_NICE_STEPS);
+    if (definition.cluster === undefined) nativeIo().raisePriority(DAEMON_NICE_STEPS);
     await learnDescriptorLimit();
     checkDescriptorLimit(descriptorLimit(), definition.members.length);
     const mountOptions = parseMountOptions([options]);

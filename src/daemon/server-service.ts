@@ -35,7 +35,7 @@ const copySchema = v.object({
   alerts: v.optional(receiverListSchema),
 });
 
-interface Parts {
+interface Dependencies {
   readonly folders: Folders;
   readonly definition: PoolDefinition;
   readonly pool: Pool;
@@ -47,11 +47,11 @@ class Server implements ServerControl {
 
   constructor(
     private readonly service: Service,
-    private readonly parts: Parts,
+    private readonly dependencies: Dependencies,
   ) {}
 
   async start(user: string, password: string, options: ServerOptions): Promise<string[]> {
-    const { folders, definition, pool, operator } = this.parts;
+    const { folders, definition, pool, operator } = this.dependencies;
     const warnings: string[] = [];
     const warn = (what: string) => (thrown: unknown) => void warnings.push(`${what}: ${asOperatingError(thrown).message}`);
     warnings.push(...(await setRoot(pool.index, pool.namespace.objects.accounts, operator, user, password)));
@@ -76,7 +76,7 @@ class Server implements ServerControl {
   }
 
   store(): Promise<void> {
-    const { folders, definition, pool } = this.parts;
+    const { folders, definition, pool } = this.dependencies;
     const copy = async (): Promise<void> => {
       const { server, s3, website, console } = await readDefinition(folders, definition.name);
       if (server?.restored !== true) return;
@@ -95,7 +95,7 @@ class Server implements ServerControl {
   }
 
   async #readRow(): Promise<string | undefined> {
-    const { index, secrets } = this.parts.pool;
+    const { index, secrets } = this.dependencies.pool;
     const value = await index.get(serverSettingsKey());
     return value && secrets.open(decodeSetting(value));
   }
@@ -107,7 +107,7 @@ class Server implements ServerControl {
   }
 
   async #setDefaults(): Promise<void> {
-    const { folders, pool } = this.parts;
+    const { folders, pool } = this.dependencies;
     const { scrubIntervalMs, auditBytes } = pool.settingsStore.stored;
     if (scrubIntervalMs !== undefined) return;
     const space = auditBytes === undefined && isOnDisk(folders.state) ? await statfs(folders.state) : undefined;
@@ -118,8 +118,8 @@ class Server implements ServerControl {
 }
 
 /** Returns the service with `server`, and with changes that reach the disks. */
-export function withServer(service: Service, parts: Parts): Service {
-  const server = new Server(service, parts);
+export function withServer(service: Service, dependencies: Dependencies): Service {
+  const server = new Server(service, dependencies);
 const alerts = must(service.alerts, 'a daemon has receivers of its own');
   const stored =
     <In, Out>(change: (wanted: In) => Promise<Out>) =>

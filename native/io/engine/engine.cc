@@ -30,8 +30,8 @@ static void* threadMain(void* argument) {
   return nullptr;
 }
 
-// The steps of nice(2) by which `goBefore` raised the priority, or 0.
-static std::atomic<int> stepsBefore{0};
+// The steps of nice(2) by which `raisePriority` raised the priority, or 0.
+static std::atomic<int> raisedSteps{0};
 
 // On Linux all of this is about threads, whatever POSIX says of processes.
 static int moveBy(int steps) {
@@ -41,19 +41,19 @@ static int moveBy(int steps) {
   return setpriority(PRIO_PROCESS, 0, nice + steps) == 0 ? 0 : -errno;
 }
 
-int goBefore(int steps) {
+int raisePriority(int steps) {
   const int status = moveBy(-steps);
-  if (status == 0) stepsBefore += steps;
+  if (status == 0) raisedSteps += steps;
   return status;
 }
 
-void stayBehind() {
-  if (const int steps = stepsBefore.load(); steps > 0) moveBy(steps);
+void restorePriority() {
+  if (const int steps = raisedSteps.load(); steps > 0) moveBy(steps);
 }
 
 bool startThread(std::function<void()> body, Haste haste) {
   auto argument = std::make_unique<std::function<void()>>([body = std::move(body), haste] {
-    if (haste == Haste::kSteady) stayBehind();
+    if (haste == Haste::kSteady) restorePriority();
     body();
   });
   pthread_attr_t attributes;

@@ -205,10 +205,10 @@ class Queue : public std::enable_shared_from_this<Queue> {
 
 // Raises the calling thread's priority by `steps` of nice(2). Threads that it starts later inherit the priority, except kSteady ones.
 // Returns 0 or a negative errno; without permission, the priority stays unchanged.
-int goBefore(int steps);
+int raisePriority(int steps);
 
 // Returns the calling thread to normal priority if it inherited a raised one.
-void stayBehind();
+void restorePriority();
 
 // Runs `body` on a new thread with a small stack and all signals blocked. Returns false if the thread cannot be created.
 bool startThread(std::function<void()> body, Haste haste = Haste::kPrompt);

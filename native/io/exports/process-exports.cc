@@ -123,12 +123,12 @@ napi_value inGroupOf(const Arguments& args, Environment&) {
   return boolean(args.env, false);
 }
 
-napi_value goBeforeOthers(const Arguments& args, Environment&) {
-  return number(args.env, goBefore(static_cast<int>(args.integer(0, 1, 39))));
+napi_value raiseThreadPriority(const Arguments& args, Environment&) {
+  return number(args.env, raisePriority(static_cast<int>(args.integer(0, 1, 39))));
 }
 
-napi_value stayBehindOthers(const Arguments& args, Environment&) {
-  stayBehind();
+napi_value restoreThreadPriority(const Arguments& args, Environment&) {
+  restorePriority();
   return undefined(args.env);
 }
 
@@ -150,10 +150,10 @@ napi_value sendDatagramTo(const Arguments& args, Environment&) {
   return number(args.env, sendDatagram(args.text(0), args.text(1), static_cast<int>(args.integer(2, -1, INT32_MAX))));
 }
 
-napi_value becomeProgram(const Arguments& args, Environment&) {
+napi_value execProgram(const Arguments& args, Environment&) {
   std::vector<int> kept;
   for (size_t at = 3; at < args.count(); at++) kept.push_back(static_cast<int>(args.integer(at, -1, INT32_MAX)));
-  return number(args.env, become(args.text(0), args.texts(1), args.texts(2), kept));
+  return number(args.env, exec(args.text(0), args.texts(1), args.texts(2), kept));
 }
 
 napi_value newMemoryFile(const Arguments& args, Environment&) { return number(args.env, createMemoryFile(args.text(0))); }

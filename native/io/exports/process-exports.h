@@ -16,14 +16,14 @@ napi_value loopFigures(const Arguments& args, Environment& environment);
 napi_value discardPages(const Arguments& args, Environment&);
 napi_value alignPages(const Arguments& args, Environment&);
 napi_value inGroupOf(const Arguments& args, Environment&);
-napi_value goBeforeOthers(const Arguments& args, Environment&);
-napi_value stayBehindOthers(const Arguments& args, Environment&);
+napi_value raiseThreadPriority(const Arguments& args, Environment&);
+napi_value restoreThreadPriority(const Arguments& args, Environment&);
 napi_value exitAtOnce(const Arguments& args, Environment&);
 napi_value kernelTime(const Arguments& args, Environment&);
 napi_value isTmpfsDirectory(const Arguments& args, Environment&);
 napi_value becomeIoFlusher(const Arguments& args, Environment&);
 napi_value sendDatagramTo(const Arguments& args, Environment&);
-napi_value becomeProgram(const Arguments& args, Environment&);
+napi_value execProgram(const Arguments& args, Environment&);
 napi_value newMemoryFile(const Arguments& args, Environment&);
 napi_value dumpNoCore(const Arguments& args, Environment&);
 

@@ -90,8 +90,8 @@ napi_value remake(const Arguments& args, Environment& environment) {
                             {});
 }
 
-napi_value hurry(const Arguments& args, Environment& environment) {
-  if (const auto job = environment.stripe(static_cast<uint64_t>(args.integer(0, 1, kSafe)))) job->hurry();
+napi_value hedge(const Arguments& args, Environment& environment) {
+  if (const auto job = environment.stripe(static_cast<uint64_t>(args.integer(0, 1, kSafe)))) job->hedge();
   return undefined(args.env);
 }
 

@@ -10,7 +10,7 @@ namespace ostraka {
 napi_value store(const Arguments& args, Environment& environment);
 napi_value fetch(const Arguments& args, Environment& environment);
 napi_value remake(const Arguments& args, Environment& environment);
-napi_value hurry(const Arguments& args, Environment& environment);
+napi_value hedge(const Arguments& args, Environment& environment);
 napi_value lateShards(const Arguments& args, Environment& environment);
 napi_value giveUp(const Arguments& args, Environment& environment);
 napi_value verify(const Arguments& args, Environment& environment);

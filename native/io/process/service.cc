@@ -108,7 +108,7 @@ static bool threadHangs() {
   return !hanging.empty();
 }
 
-int64_t become(const std::string& program, const std::vector<std::string>& arguments, const std::vector<std::string>& environment,
+int64_t exec(const std::string& program, const std::vector<std::string>& arguments, const std::vector<std::string>& environment,
                const std::vector<int>& kept) {
   const std::vector<char*> argv = pointers(arguments);
   const std::vector<char*> envp = pointers(environment);

@@ -16,7 +16,7 @@ int64_t sendDatagram(const std::string& path, const std::string& text, int passe
 // Replaces this process with another program (execve). The standard streams stay open and become blocking again. Those in `kept` also stay
 // open unless they are -1, and all other descriptors are closed. The environment keeps the caller's order. Returns only on failure, with a
 // negative errno. EBUSY means that a thread hangs on a disk, and execve would wait for it.
-int64_t become(const std::string& program, const std::vector<std::string>& arguments, const std::vector<std::string>& environment,
+int64_t exec(const std::string& program, const std::vector<std::string>& arguments, const std::vector<std::string>& environment,
                const std::vector<int>& kept);
 
 // Creates an anonymous file in memory that is closed on execve. Returns its descriptor or a negative errno.

@@ -169,7 +169,7 @@ bool FetchJob::askAgain(int wanted, const std::array<bool, kShardsMax>& pending)
   return true;
 }
 
-void FetchJob::hurry() {
+void FetchJob::hedge() {
   std::vector<std::shared_ptr<Task>> late;
   {
     std::lock_guard<std::mutex> lock(mutex_);

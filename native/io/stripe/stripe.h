@@ -64,7 +64,7 @@ class StripeJob : public Job {
       : Job(std::move(core)), shape_(shape), records_(std::move(records)), statuses(records_.size(), 0) {}
   virtual void start() = 0;
   // Tells the job to stop waiting for slow disks and to use others, if it can.
-  virtual void hurry() {}
+  virtual void hedge() {}
   // Returns a bit mask of the shards whose disks have not responded yet.
   virtual uint32_t late() { return 0; }
   // Fails these shards (a bit mask) with ETIME, unless they are already done.
@@ -134,7 +134,7 @@ class FetchJob : public StripeJob {
   void start() override { advance(); }
   // Fails the running reads with ETIME, provided that k other shards are left. After a second, those that it has failed earlier
   // count too, and are read again. Whatever their threads read later is discarded.
-  void hurry() override;
+  void hedge() override;
 
  private:
   class RebuildTask;

@@ -61,14 +61,14 @@ const { files } = await list(pool, await lostNow());
   };
 }
 
-interface Parts {
+interface Dependencies {
   readonly copies: BackupCopies;
   readonly repairs: SharedRepairs;
   readonly work: Work;
   readonly blobBytes: number;
 }
 
-async function repairFile(file: LostFile, { copies, repairs, work, blobBytes }: Parts): Promise<void> {
+async function repairFile(file: LostFile, { copies, repairs, work, blobBytes }: Dependencies): Promise<void> {
   let candidates: Candidate[] | undefined;
   const findCopy = async (lost: LostExtent): Promise<Buffer | undefined> => {
     if (lostBytesOf(lost.pieces) === 0) return Buffer.concat(lost.pieces.flatMap(({ data }) => data ?? []));

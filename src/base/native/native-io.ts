@@ -144,7 +144,7 @@ export interface NativeIo extends NativeChunks, NativeMd5, NativeMessages, Nativ
   giveUp(token: number, shards: number): void;
   /**
    * Reads and verifies a range of a blob. Resolves with one status for each record and then the overall status: 0, or EIO if fewer than k
-   * records were usable. `token` identifies the call for `hurry`, and `direct` is as in `store`.
+   * records were usable. `token` identifies the call for `hedge`, and `direct` is as in `store`.
    */
   fetch(
     k: number,
@@ -174,7 +174,7 @@ export interface NativeIo extends NativeChunks, NativeMd5, NativeMessages, Nativ
    * Makes a fetch continue without the records that have not answered, if enough others remain. Those records end with ETIME, and their
    * late results are ignored. It does nothing if the fetch has ended or needs them.
    */
-  hurry(token: number): void;
+  hedge(token: number): void;
   /** Verifies records, and resolves with one status for each, as `store` does. */
   verify(k: number, m: number, shardBytes: number, table: Float64Array, prefixes: Uint8Array): Promise<Int32Array>;
   /** Resolves with one status for each record, the overall status and the result of the comparison. See `CompareJob` in native/io. */
@@ -223,9 +223,9 @@ export interface NativeIo extends NativeChunks, NativeMd5, NativeMessages, Nativ
    * Raises the calling thread's priority by `steps` (1 … 39) of nice(2). Threads that it starts later inherit this, except the native ones
    * that move bulk data. Returns 0, or -EACCES if that is not permitted; nothing changes then.
    */
-  goBefore(steps: number): Status;
+  raisePriority(steps: number): Status;
   /** Restores the normal priority of a thread that inherited the raised one. */
-  stayBehind(): void;
+  restorePriority(): void;
   /** _exit(2). Unlike `process.exit` it does not wait for worker threads, one of which may hang in a disk. */
   exitAtOnce(code: number): never;
   /** Returns CLOCK_REALTIME_COARSE in nanoseconds. The kernel uses this clock for file timestamps. */
@@ -246,7 +246,7 @@ export interface NativeIo extends NativeChunks, NativeMd5, NativeMessages, Nativ
    * @param environment NAME=VALUE strings
    * @param kept at most six more descriptors that stay open, or -1 in the place of one
    */
-  become(program: string, args: readonly string[], environment: readonly string[], ...kept: number[]): Status;
+  exec(program: string, args: readonly string[], environment: readonly string[], ...kept: number[]): Status;
   /** Creates an anonymous file in memory that is closed on execve(2). Returns its descriptor or a negative errno. */
   createMemoryFile(name: string): number;
   /** Until the next execve(2), the process dumps no core, and unprivileged processes cannot read its memory or its descriptors. */
@@ -255,11 +255,18 @@ export interface NativeIo extends NativeChunks, NativeMd5, NativeMessages, Nativ
 
 let loaded: NativeIo | undefined;
 
+function load(): NativeIo {
+  const module = loadNative(builtPath('io', 'ostraka_io.node')) as NativeIo & { stayBehind?: () => void };
+  // After an upgrade, a new thread of a daemon of 0.4.0 or earlier runs this code with that daemon's native module.
+  if (module.stayBehind !== undefined) module.restorePriority = module.stayBehind;
+  return module;
+}
+
 /**
  * Returns the native module.
  * @throws OperatingError ENOENT if it was not built
  */
 export function nativeIo(): NativeIo {
-  loaded ??= loadNative(builtPath('io', 'ostraka_io.node')) as NativeIo;
-return loaded;
+  loaded ??= load();
+  return loaded;
 }

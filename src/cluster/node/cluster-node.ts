@@ -3,7 +3,7 @@
  * answers on the control sockets of the partitions' pools. ../../cluster/README.md describes the design.
  */
 import { rm } from 'node:fs/promises';
-import type { NodeParts } from './partition/node-parts.js';
+import type { NodeDependencies } from './partition/node-dependencies.js';
 import { ControlAudit } from '../../admin/api/control-audit.js';
 import type { Origin, Service, StopProgress } from '../../admin/api/host.js';
 import { type Call, isChange } from '../../admin/api/operation.js';
@@ -65,7 +65,7 @@ const DEFINITIONS_MS = 30_000;
 /** How many replicas it loads at a time in place of their holders. The last running node would otherwise load all at once. */
 const STAND_IN_LOADS_MAX = 2;
 
-export interface NodeOptions extends Pick<NodeParts, 'folders' | 'cluster' | 'log'> {
+export interface NodeOptions extends Pick<NodeDependencies, 'folders' | 'cluster' | 'log'> {
   /** The definition of partition 0. */
   readonly definition: PoolDefinition;
   readonly keys: PoolKeys | undefined;
@@ -74,7 +74,7 @@ export interface NodeOptions extends Pick<NodeParts, 'folders' | 'cluster' | 'lo
   readonly progress: (text: string) => void;
 }
 
-interface Parts {
+interface Components {
   readonly kv: KeyValueStore;
   readonly view: WatchedCluster;
   readonly buckets: Awaited<ReturnType<typeof watchBuckets>>;
@@ -95,7 +95,7 @@ export class ClusterNode {
   readonly #controls: ControlServer[] = [];
   readonly #controlClosers: Closing[] = [];
   readonly #roles: PartitionRole[] = [];
-  #parts: Parts | undefined;
+  #parts: Components | undefined;
   #growth: Task | undefined;
   #stopping = false;
   #beginClosing: () => void = () => undefined;

@@ -3,7 +3,7 @@
  * therefore stays in place when the leader changes or the node restarts, and it needs no key.
  */
 import * as v from 'valibot';
-import type { NodeParts } from './partition/node-parts.js';
+import type { NodeDependencies } from './partition/node-dependencies.js';
 import { declaring, type OperationOn } from '../../admin/api/operation.js';
 import { OperationTable } from '../../admin/api/table.js';
 import { mountSocket } from '../../admin/client/node-mount-client.js';
@@ -30,7 +30,7 @@ import { takeLocalLock } from './partition/local-lock.js';
 /** The wait between attempts to reach etcd and a leader, when no command waits for the mount. */
 const RETRY_MS = 1000;
 
-export interface NodeMountOptions extends Pick<NodeParts, 'folders' | 'cluster' | 'log'> {
+export interface NodeMountOptions extends Pick<NodeDependencies, 'folders' | 'cluster' | 'log'> {
   readonly pool: string;
   readonly mountpoint: string;
   readonly mountOptions: MountOptions;

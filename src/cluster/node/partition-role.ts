@@ -8,7 +8,7 @@
  * A node without a replica waits until it should hold one, or until the holders leave the partition without a leader. It deletes the replica
  * once others have relieved it. While the cluster is halted, the node neither follows nor leads, and saves its replica to the stores.
  */
-import type { NodeParts } from './partition/node-parts.js';
+import type { NodeDependencies } from './partition/node-dependencies.js';
 import { systemClock } from '../../base/async/clock.js';
 import { asOperatingError, ignoreFailure, OperatingError } from '../../base/errors.js';
 import { planLeaders } from '../registry/leader-plan.js';
@@ -35,7 +35,7 @@ const VACANT_REST_MS_MAX = 30_000;
 /** A daemon that served this long ends a series of failures. */
 const STABLE_MS = 60_000;
 
-export interface RoleOptions extends Pick<NodeParts, 'kv' | 'view' | 'log'> {
+export interface RoleOptions extends Pick<NodeDependencies, 'kv' | 'view' | 'log'> {
   readonly partition: number;
   readonly pool: string;
   /** The name of this node. */

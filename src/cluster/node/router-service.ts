@@ -1,6 +1,6 @@
 /** Runs a node's S3 router with the machine's own settings and those that the cluster shares. */
 import { availableParallelism } from 'node:os';
-import type { NodeParts } from './partition/node-parts.js';
+import type { NodeDependencies } from './partition/node-dependencies.js';
 import { systemClock, systemRandom } from '../../base/async/clock.js';
 import { checkNodesKnow } from '../registry/node-features.js';
 import { readRegistry } from '../registry/registry.js';
@@ -15,7 +15,7 @@ import { shareSettings, withSharedSettings } from './partition/shared-settings.j
 import { S3Runner, type S3RunnerOptions } from '../../admin/servers/s3-runner.js';
 
 export interface RouterServiceOptions
-  extends S3RunnerOptions, Pick<RouterOptions, 'peers' | 'buckets'>, Pick<NodeParts, 'cluster' | 'kv' | 'view'> {}
+  extends S3RunnerOptions, Pick<RouterOptions, 'peers' | 'buckets'>, Pick<NodeDependencies, 'cluster' | 'kv' | 'view'> {}
 
 export class RouterService extends S3Runner {
   readonly #options: RouterServiceOptions;

@@ -9,7 +9,7 @@ import type { Bucket, ObjectStore, UploadTotals } from '../../engine/namespace/a
 import type { MovedBuckets } from '../../engine/namespace/api/snapshots.js';
 import { keyBytes, toBytes } from '../../engine/objects/keys.js';
 import { BucketCopies } from '../../engine/partitioning/ranges/bucket-copies.js';
-import type { RangeParts } from '../../engine/partitioning/ranges/parts.js';
+import type { RangeDependencies } from '../../engine/partitioning/ranges/dependencies.js';
 import type { Leadership } from '../api/leadership.js';
 import type { BucketMap } from '../partitions/bucket-map.js';
 import { keyCalls } from './key-server.js';
@@ -23,7 +23,7 @@ import { wholeStore } from './whole-store.js';
 import { answerOf, resultOf, type Answer, type Question } from './wire.js';
 
 export interface BucketRangesOptions {
-  readonly parts: RangeParts;
+  readonly dependencies: RangeDependencies;
   readonly map: BucketMap;
   readonly leadership: Leadership;
   /** Has the leader of another partition run `answer`. */
@@ -49,17 +49,17 @@ export class BucketRanges {
   #isStopping = false;
 
   constructor(private readonly options: BucketRangesOptions) {
-    const { parts, leadership, ask, backups, clock, log, stepFiles = STEP_FILES } = options;
+    const { dependencies, leadership, ask, backups, clock, log, stepFiles = STEP_FILES } = options;
     const { partition } = leadership;
     const checkRunning = (): void =>
       this.#isStopping ? refuse('ECONNRESET', `the leader of partition ${partition} is stopping`) : undefined;
     const call = (async (to, name, argument) =>
       to === partition
         ? this.#run({ name, argument })
-        : resultOf(await ask(to, { name, argument }), parts.metadataStore.classes)) as RangeCall;
-    const copies = new BucketCopies(parts, partition, log);
+        : resultOf(await ask(to, { name, argument }), dependencies.metadataStore.classes)) as RangeCall;
+    const copies = new BucketCopies(dependencies, partition, log);
     const layouts = new Layouts({ ...options, copies, checkRunning });
-    this.#context = { partition, parts, copies, layouts, call, backups, clock, log, stepFiles, checkRunning };
+    this.#context = { partition, dependencies, copies, layouts, call, backups, clock, log, stepFiles, checkRunning };
     this.#member = new Member(this.#context, options.checkpoint);
     this.#primary = new Primary(this.#context);
     this.#calls = { ...this.#member.calls(), ...keyCalls(this.#context) };
@@ -68,10 +68,10 @@ export class BucketRanges {
 
   /** It precedes all other calls. */
   async start(): Promise<void> {
-    const { parts, layouts } = this.#context;
+    const { dependencies, layouts } = this.#context;
     await layouts.load();
-    parts.objects.buckets.sharing = this.#primary;
-    this.#task = parts.tasks.group(this.#context).add({
+    dependencies.objects.buckets.sharing = this.#primary;
+    this.#task = dependencies.tasks.group(this.#context).add({
       name: 'bucket-moves',
       what: 'the move of a bucket',
       effect: 'writes',
@@ -108,7 +108,7 @@ export class BucketRanges {
 
   /** Like the answer to a client, it waits until what it shows is durable, and this process is known to be the leader. */
   answer(question: Question): Promise<Answer> {
-    const { index, classes } = this.options.parts.metadataStore;
+    const { index, classes } = this.options.dependencies.metadataStore;
 const { leadership } = this.options;
     return answerOf(
       this.#run(question).finally(() => Promise.all([index.durable(), leadership.confirm()])),

@@ -25,7 +25,7 @@ export function nextToMove({ ranges, move }: Layout): OwnedSpan | undefined {
 }
 
 async function freeze(context: RangeContext, directory: number, span: KeySpan): Promise<void> {
-  const { metadataStore } = context.parts;
+  const { metadataStore } = context.dependencies;
   const { splitBuckets } = metadataStore;
   splitBuckets.freeze(directory, span, 'copy');
   const isIdle = (): boolean => ![...splitBuckets.copying].some((use) => use.directory === directory && holds(span, use.key));
@@ -34,27 +34,27 @@ async function freeze(context: RangeContext, directory: number, span: KeySpan): 
   await metadataStore.exclusively(() => splitBuckets.freeze(directory, span, 'change'));
 }
 
-async function send({ parts, call, checkRunning }: RangeContext, reader: SpanReader, to: number, transfer: Transfer): Promise<void> {
+async function send({ dependencies, call, checkRunning }: RangeContext, reader: SpanReader, to: number, transfer: Transfer): Promise<void> {
   for await (const records of reader.batches()) {
     checkRunning();
     const held = await reader.extents.hold(extentsIn(records));
-    await call(to, 'add', { ...transfer, records, nextId: parts.metadataStore.counters.nextIno }).finally(() => held.close());
+    await call(to, 'add', { ...transfer, records, nextId: dependencies.metadataStore.counters.nextIno }).finally(() => held.close());
   }
-  await Promise.all([call(to, 'finish', transfer), parts.objects.settled()]);
+  await Promise.all([call(to, 'finish', transfer), dependencies.objects.settled()]);
 }
 
 /** Calls for one bucket must not overlap. */
 export async function handOver(context: RangeContext, name: string): Promise<void> {
-  const { parts, layouts, call, partition, stepFiles } = context;
-  const { splitBuckets, features } = parts.metadataStore;
+  const { dependencies, layouts, call, partition, stepFiles } = context;
+  const { splitBuckets, features } = dependencies.metadataStore;
   context.checkRunning();
   const { layout } = await layouts.read(name);
   const { move, generation } = layout;
 const next = nextToMove(layout);
   if (move === undefined || next?.partition !== partition) return;
   const { directory } = localBucket(context, name);
-  if (layout.ranges.length === 1) await waitFor(context, OUTBOX_WAIT_MS, () => parts.outbox.delayed === 0);
-  const span = await new SpanRows(parts, directory, next).head(stepFiles);
+  if (layout.ranges.length === 1) await waitFor(context, OUTBOX_WAIT_MS, () => dependencies.outbox.delayed === 0);
+  const span = await new SpanRows(dependencies, directory, next).head(stepFiles);
   const transfer = await call(move.to, 'begin', {
     name,
     from: partition,
@@ -64,7 +64,7 @@ const next = nextToMove(layout);
   let isInDoubt = false;
   try {
     await freeze(context, directory, span);
-    const reader = new SpanReader(parts, directory, span);
+    const reader = new SpanReader(dependencies, directory, span);
     await send(context, reader, move.to, transfer);
     splitBuckets.freeze(directory, span, 'read');
     const changes = { ranges: reassigned(layout, span, move.to), move: { ...move, files: move.files + reader.files } };

@@ -7,8 +7,8 @@ import { sourceMethods } from '../partitions/remote-source.js';
 import { RemoteListeners } from './listeners.js';
 import { localBucket, type KeyCalls, type OnBucket, type RangeContext, type SentDraft } from './protocol.js';
 
-function withDraft<T>({ parts, call }: RangeContext, sent: SentDraft, publish: (draft: Draft) => Promise<T>): Promise<T> {
-  return receiveDraft(parts, sent.from, sent, async (draft, lenders) => {
+function withDraft<T>({ dependencies, call }: RangeContext, sent: SentDraft, publish: (draft: Draft) => Promise<T>): Promise<T> {
+  return receiveDraft(dependencies, sent.from, sent, async (draft, lenders) => {
     const involved = sent.extents.some(({ kind }) => kind === 'blob') ? [...new Set([sent.from, ...lenders])] : [];
     const [epoch = sent.epoch] = await Promise.all(involved.map((each) => call(each, 'checkpoint', undefined)));
     // A later leader may have freed the blobs before they were borrowed.
@@ -17,7 +17,7 @@ function withDraft<T>({ parts, call }: RangeContext, sent: SentDraft, publish: (
 }
 
 export function keyCalls(context: RangeContext): KeyCalls {
-  const { objects } = context.parts;
+  const { objects } = context.dependencies;
   const { versions, uploads, buckets } = objects;
   const listeners = new RemoteListeners(context);
   const source = sourceMethods(objects);

@@ -9,7 +9,7 @@ import { ignoreFailure, isErrno, refuse } from '../../base/errors.js';
 import { toMs } from '../../engine/namespace/api/locks.js';
 import { ObjectError } from '../../engine/namespace/api/object-store.js';
 import type { BucketCopies } from '../../engine/partitioning/ranges/bucket-copies.js';
-import type { RangeParts } from '../../engine/partitioning/ranges/parts.js';
+import type { RangeDependencies } from '../../engine/partitioning/ranges/dependencies.js';
 import type { StoredValue } from '../api/key-value.js';
 import type { Leadership } from '../api/leadership.js';
 import { partitionIn, type BucketMap } from '../partitions/bucket-map.js';
@@ -23,7 +23,7 @@ export interface Entry {
 export interface LayoutsOptions {
   readonly map: BucketMap;
   readonly leadership: Leadership;
-  readonly parts: RangeParts;
+  readonly dependencies: RangeDependencies;
   readonly copies: BucketCopies;
   readonly clock: Clock;
   readonly checkRunning: () => void;
@@ -41,8 +41,8 @@ export class Layouts {
 
   /** It precedes the first request. */
   async load(): Promise<void> {
-    const { map, parts } = this.options;
-    const names = new Map(parts.objects.buckets.all().map(({ name }) => [map.keyOf(name), name]));
+    const { map, dependencies } = this.options;
+    const names = new Map(dependencies.objects.buckets.all().map(({ name }) => [map.keyOf(name), name]));
     for (const stored of (await map.readAll()).entries) {
       const name = names.get(stored.key) ?? map.layoutIn(stored)?.name;
       if (name !== undefined) await this.#adopt(this.#entryOf(name, stored));
@@ -51,9 +51,9 @@ export class Layouts {
 
   /** Returns the layout as this partition knows it, or undefined if it lacks the bucket. */
   known(name: string): Layout | undefined {
-    const { parts, leadership } = this.options;
-    const bucket = parts.objects.buckets.get(name);
-    return bucket && (parts.metadataStore.splitBuckets.layoutOf(bucket.directory) ?? wholeLayout(name, leadership.partition));
+    const { dependencies, leadership } = this.options;
+    const bucket = dependencies.objects.buckets.get(name);
+    return bucket && (dependencies.metadataStore.splitBuckets.layoutOf(bucket.directory) ?? wholeLayout(name, leadership.partition));
   }
 
   async find(name: string): Promise<Entry | undefined> {
@@ -80,11 +80,11 @@ export class Layouts {
   }
 
   async #adopt(read: Entry): Promise<Entry> {
-    const { parts, copies, leadership } = this.options;
-    const { splitBuckets, quotas } = parts.metadataStore;
+    const { dependencies, copies, leadership } = this.options;
+    const { splitBuckets, quotas } = dependencies.metadataStore;
 const { partition } = leadership;
 const { name } = read.layout;
-    const [newest = read, bucket] = [this.#newest.get(name), parts.objects.buckets.get(name)];
+    const [newest = read, bucket] = [this.#newest.get(name), dependencies.objects.buckets.get(name)];
     const entry = newest.revision < read.revision ? read : newest;
     const { layout } = entry;
     const before = bucket && splitBuckets.layoutOf(bucket.directory);

@@ -16,10 +16,10 @@ export class RemoteListeners {
   constructor(private readonly context: RangeContext) {}
 
   async add(bucket: Bucket): Promise<string> {
-    const { parts, clock } = this.context;
-    const id = `${parts.epoch}.${this.#count++}`;
+    const { dependencies, clock } = this.context;
+    const id = `${dependencies.epoch}.${this.#count++}`;
 const listener = { events: [] as EventRow[], wasAsked: false };
-    const stop = await parts.outbox.listen(bucket, (event) => {
+    const stop = await dependencies.outbox.listen(bucket, (event) => {
       if (listener.events.length < LISTEN_EVENTS_MAX) listener.events.push(event);
       else this.#listeners.delete(id);
     });
@@ -39,14 +39,14 @@ const listener = { events: [] as EventRow[], wasAsked: false };
 }
 
 async function listen(
-  { parts, layouts, call, clock, partition }: RangeContext,
+  { dependencies, layouts, call, clock, partition }: RangeContext,
   bucket: Bucket,
   hear: (event?: EventRow) => void,
 ): Promise<Cancel> {
   const others = (): number[] =>
     [layouts.known(bucket.name)].flatMap((layout) => (layout ? membersOf(layout) : [])).filter((each) => each !== partition);
   const ids = new Map(await Promise.all(others().map(async (each) => [each, await call(each, 'listen', { bucket })] as const)));
-  const stop = await parts.outbox.listen(bucket, hear);
+  const stop = await dependencies.outbox.listen(bucket, hear);
   const stopPolling = repeatEvery(clock, LISTEN_POLL_MS, async () => {
     const batches = await Promise.all([...ids].map(([each, id]) => call(each, 'events', id).catch(ignoreFailure)));
     for (const event of batches.flat()) hear(event);
@@ -56,7 +56,7 @@ async function listen(
 }
 
 export function wholeOutbox(context: RangeContext): Outbox {
-  const own = context.parts.outbox;
+  const own = context.dependencies.outbox;
   return {
     targets: () => own.targets(),
     enable: () => own.enable(),

@@ -19,8 +19,8 @@ type Argument<Name extends keyof MoveCalls> = Parameters<MoveCalls[Name]>[0];
 const sum = (all: readonly Usage[]): Usage => all.reduce((a, b) => ({ bytes: a.bytes + b.bytes, inodes: a.inodes + b.inodes }), NOTHING);
 
 /** An index that may be older than the data neither gives keys away nor deletes any (I14). */
-export async function checkDecided({ parts, partition }: RangeContext): Promise<void> {
-  if ((await undecidedEpoch(parts.metadataStore.index)) === 0) return;
+export async function checkDecided({ dependencies, partition }: RangeContext): Promise<void> {
+  if ((await undecidedEpoch(dependencies.metadataStore.index)) === 0) return;
   refuse('EBUSY', `partition ${partition} was recovered, and is still undecided`, 'End that with "ostraka recover --discard-unknown".');
 }
 
@@ -39,40 +39,40 @@ export class Member {
 
   calls(): MoveCalls {
     const { context } = this;
-    const { parts, copies, layouts, clock } = context;
+    const { dependencies, copies, layouts, clock } = context;
     return {
       admit: ({ name, classes, isNew }) => checkDecided(context).then(() => copies.admit(name, classes, isNew)),
-      backups: async (name) => backupsOf(parts, name, await context.backups()),
-      mayBeRetained: async ({ name, span }) => mayBeRetained(parts, localBucket(context, name), span),
+      backups: async (name) => backupsOf(dependencies, name, await context.backups()),
+      mayBeRetained: async ({ name, span }) => mayBeRetained(dependencies, localBucket(context, name), span),
       describe: (caller) => this.#describe(caller),
       follow: (name) => layouts.read(name).then(() => this.follow(name, true)),
       checkVersioning: async (name) => {
-        const bucket = parts.objects.buckets.get(name);
-        if (bucket !== undefined) await parts.objects.buckets.prepared(bucket, { ...bucket, versioning: 'enabled' }, async () => undefined);
+        const bucket = dependencies.objects.buckets.get(name);
+        if (bucket !== undefined) await dependencies.objects.buckets.prepared(bucket, { ...bucket, versioning: 'enabled' }, async () => undefined);
       },
-      middle: async ({ name, span }) => new SpanRows(parts, localBucket(context, name).directory, span).middle(),
+      middle: async ({ name, span }) => new SpanRows(dependencies, localBucket(context, name).directory, span).middle(),
       handOver: (name) => this.#sending.run(name, () => checkDecided(context).then(() => handOver(context, name))),
       begin: (sender) => this.#receiving.run(sender.name, () => this.#begin(sender)),
       add: (batch) => this.#receiving.run(batch.name, async () => this.#writerOf(batch).add(batch.records, batch.nextId)),
       finish: (transfer) => this.#receiving.run(transfer.name, () => this.#finish(transfer)),
       tidy: (wanted) => this.#tidy(wanted),
-      checkpoint: () => this.checkpoint().then(() => parts.epoch),
+      checkpoint: () => this.checkpoint().then(() => dependencies.epoch),
       newestSnapshot: async () => {
-        const newest = parts.metadataStore.snapshots.live.at(-1);
+        const newest = dependencies.metadataStore.snapshots.live.at(-1);
         return newest && { name: newest.name, ageMs: toMs(clock.now()) - toMs(newest.created) };
       },
     };
   }
 
   #usage(name: string): Usage {
-    const { objects, metadataStore } = this.context.parts;
+    const { objects, metadataStore } = this.context.dependencies;
     const quota = metadataStore.quotas.get(objects.buckets.get(name)?.directory ?? 0);
     return quota === undefined ? NOTHING : usageOf(quota);
   }
 
   async #describe({ name, partition: caller, usage }: Argument<'describe'>): ReturnType<MoveCalls['describe']> {
-    const { parts, layouts, copies, partition } = this.context;
-    const bucket = parts.objects.buckets.get(name);
+    const { dependencies, layouts, copies, partition } = this.context;
+    const bucket = dependencies.objects.buckets.get(name);
 const layout = layouts.known(name);
     if (bucket === undefined || layout === undefined) return undefined;
     const usages = new Map(
@@ -80,14 +80,14 @@ const layout = layouts.known(name);
     );
     if (layout.primary === partition && isSplit(layout)) {
       this.#usages.set(name, usages);
-      parts.metadataStore.quotas.elsewhere.set(bucket.directory, sum([...usages.values()]));
+      dependencies.metadataStore.quotas.elsewhere.set(bucket.directory, sum([...usages.values()]));
     }
     const elsewhere = sum([this.#usage(name), ...[...usages].flatMap(([each, used]) => (each === caller ? [] : used))]);
     return {
       ...copies.describe(bucket),
       elsewhere,
       generation: layout.generation,
-      isUndecided: (await undecidedEpoch(parts.metadataStore.index)) > 0,
+      isUndecided: (await undecidedEpoch(dependencies.metadataStore.index)) > 0,
     };
   }
 
@@ -96,7 +96,7 @@ const layout = layouts.known(name);
    * @param isWanted the primary has asked for this; otherwise those of an index that may have gone back are ignored (I14)
    */
   follow(name: string, isWanted = false): Promise<void> {
-    const { parts, layouts, copies, call, partition } = this.context;
+    const { dependencies, layouts, copies, call, partition } = this.context;
     return this.#receiving.run(name, async () => {
       const layout = layouts.known(name);
       if (layout === undefined) return this.#create(name);
@@ -106,7 +106,7 @@ const layout = layouts.known(name);
       if (shared?.generation !== layout.generation) await layouts.read(name);
       if (shared === undefined || layouts.known(name)?.primary !== layout.primary) return;
       const bucket = localBucket(this.context, name);
-      parts.metadataStore.quotas.elsewhere.set(bucket.directory, shared.elsewhere);
+      dependencies.metadataStore.quotas.elsewhere.set(bucket.directory, shared.elsewhere);
       if (isWanted || !shared.isUndecided) await copies.update(bucket, shared);
     });
   }
@@ -129,7 +129,7 @@ const layout = layouts.known(name);
 
   /** Ends every transfer to this partition, and deletes the rows of all keys that it does not own. */
   async #clear(name: string): Promise<Entry> {
-    const { parts, layouts, copies, partition } = this.context;
+    const { dependencies, layouts, copies, partition } = this.context;
     await checkDecided(this.context);
     const entry = await layouts.fence(name);
     const bucket = localBucket(this.context, name);
@@ -138,21 +138,21 @@ const { move } = entry.layout;
     await this.#transfers.get(name)?.writer.close();
     this.#transfers.delete(name);
     await copies.saveLayout(name);
-    for (const gap of gapsOf(entry.layout, partition)) await removeSpan(parts, bucket, gap);
+    for (const gap of gapsOf(entry.layout, partition)) await removeSpan(dependencies, bucket, gap);
     return entry;
   }
 
   async #begin({ name, from, generation, features }: Argument<'begin'>): Promise<Transfer> {
-    const { parts } = this.context;
+    const { dependencies } = this.context;
     const failed = this.#transfers.get(name);
     // Only a checkpoint trims a log, so attempts that keep failing at theirs would fill it, and the partition would refuse all changes.
     if (failed?.generation === generation) await this.#checkpointAll(failed.writer);
     for (const feature of features)
-      if (!parts.metadataStore.features.has(feature)) await parts.objects.changes.first(feature, async () => undefined);
+      if (!dependencies.metadataStore.features.has(feature)) await dependencies.objects.changes.first(feature, async () => undefined);
     const { layout, revision } = await this.#clear(name);
     if (layout.generation !== generation) refuse('EAGAIN', `the move of "${name}" has changed`);
-    await parts.writeBack.room();
-    this.#transfers.set(name, { revision, generation, writer: new SpanWriter(parts, localBucket(this.context, name), from) });
+    await dependencies.writeBack.room();
+    this.#transfers.set(name, { revision, generation, writer: new SpanWriter(dependencies, localBucket(this.context, name), from) });
     return { name, revision };
   }
 
@@ -171,12 +171,12 @@ const { move } = entry.layout;
   }
 
   async #tidy({ name, isLast }: Argument<'tidy'>): Promise<void> {
-    const { parts, layouts, copies, partition } = this.context;
+    const { dependencies, layouts, copies, partition } = this.context;
     const leaves = ({ layout }: Entry): boolean => isLast && !membersOf(layout).includes(partition);
     // An upload needs the bucket here until it passes its content on.
-    if (isLast && leaves(await layouts.read(name))) await waitFor(this.context, UPLOADS_WAIT_MS, () => !parts.objects.drafts.has(name));
+    if (isLast && leaves(await layouts.read(name))) await waitFor(this.context, UPLOADS_WAIT_MS, () => !dependencies.objects.drafts.has(name));
     await this.#receiving.run(name, async () => {
-      const bucket = parts.objects.buckets.get(name);
+      const bucket = dependencies.objects.buckets.get(name);
       if (bucket === undefined) return;
       const entry = await this.#clear(name);
       if (!isLast) return;

@@ -18,7 +18,7 @@ export function movedBuckets(
   context: RangeContext,
   bucketIn: (partition: number, name: string) => Promise<Bucket | undefined>,
 ): MovedBuckets {
-  const { parts, layouts, call, clock, partition } = context;
+  const { dependencies, layouts, call, clock, partition } = context;
   const write = async (to: number, bucket: Bucket, key: string, object: SavedObject): Promise<boolean> => {
     const { options } = object;
     const present = await call(to, 'head', { bucket, key, version: undefined });
@@ -28,16 +28,16 @@ export function movedBuckets(
         'EPERM',
         'it was private in the mount, which it cannot be in a bucket that has moved; give --old-permissions, or --to with a directory',
       );
-    const draft = await draftOf(parts, object);
+    const draft = await draftOf(dependencies, object);
     try {
-      const own = to === partition ? parts.objects.buckets.get(bucket.name) : undefined;
-      if (own !== undefined) await parts.objects.put(own, key, draft, options);
+      const own = to === partition ? dependencies.objects.buckets.get(bucket.name) : undefined;
+      if (own !== undefined) await dependencies.objects.put(own, key, draft, options);
       else
-        await sendDraft(parts, draft, (moved) =>
+        await sendDraft(dependencies, draft, (moved) =>
           call(to, 'put', {
             bucket,
             key,
-            draft: { ...moved, from: partition, epoch: parts.epoch },
+            draft: { ...moved, from: partition, epoch: dependencies.epoch },
             options: { ...options, precondition: undefined },
           }),
         );
@@ -50,7 +50,7 @@ export function movedBuckets(
     async find(name) {
       const layout = (await layouts.find(name))?.layout;
       if (layout === undefined || (!isSplit(layout) && layout.primary === partition)) return undefined;
-      const bucket = parts.objects.buckets.get(name) ?? (await bucketIn(layout.primary, name));
+      const bucket = dependencies.objects.buckets.get(name) ?? (await bucketIn(layout.primary, name));
       return bucket ?? refuse('EEXIST', `the bucket "${name}" is being created or deleted in partition ${layout.primary}`);
     },
     async put(bucket, key, object) {

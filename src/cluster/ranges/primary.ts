@@ -99,7 +99,7 @@ const { name } = bucket;
 
   /** @param force skips `checkBackups` */
   #start(name: string, force: boolean, plan: (layout: Layout) => KeySpan & { readonly to: number }): Promise<Layout> {
-    const { layouts, copies, parts, call } = this.context;
+    const { layouts, copies, dependencies, call } = this.context;
     return this.#locks.run(name, async () => {
       const { layout } = await this.#entry(name);
       const { start, end, to } = plan(layout);
@@ -111,7 +111,7 @@ const old = layout.move;
       if (reassigned(layout, move, to).length > RANGES_MAX) refuse('E2BIG', `a bucket has at most ${RANGES_MAX} ranges`);
       await checkDecided(this.context);
       if (!force) await checkBackups(this.context, layout, move);
-      await call(to, 'admit', { name, classes: parts.objects.classes.names(), isNew: !holdersOf(layout).includes(to) });
+      await call(to, 'admit', { name, classes: dependencies.objects.classes.names(), isNew: !holdersOf(layout).includes(to) });
       return copies.release(localBucket(this.context, name), layout, async () => layouts.change(await this.#entry(name), { move }));
     });
   }

@@ -11,7 +11,7 @@ import type { EventRow } from '../../engine/namespace/api/outbox.js';
 import type { BackupScope, BucketBackup } from '../../engine/partitioning/ranges/bucket-backups.js';
 import type { BucketCopies } from '../../engine/partitioning/ranges/bucket-copies.js';
 import type { MovedDraft } from '../../engine/partitioning/ranges/moved-drafts.js';
-import type { RangeParts } from '../../engine/partitioning/ranges/parts.js';
+import type { RangeDependencies } from '../../engine/partitioning/ranges/dependencies.js';
 import type { MovedRecord, SharedBucket } from '../../engine/partitioning/ranges/records.js';
 import type { Usage } from '../../engine/namespace/transactions/quotas.js';
 import type { SourceMethods } from '../partitions/remote-source.js';
@@ -97,7 +97,7 @@ export type RangeCall = <Name extends keyof RangeCalls>(
 
 export interface RangeContext {
   readonly partition: number;
-  readonly parts: RangeParts;
+  readonly dependencies: RangeDependencies;
   readonly copies: BucketCopies;
   readonly layouts: Layouts;
   readonly call: RangeCall;
@@ -111,8 +111,8 @@ export interface RangeContext {
 }
 
 /** Returns this partition's copy of a bucket. @throws ObjectError KeyMoved */
-export function localBucket({ parts }: RangeContext, name: string): api.Bucket {
-  const bucket = parts.objects.buckets.get(name);
+export function localBucket({ dependencies }: RangeContext, name: string): api.Bucket {
+  const bucket = dependencies.objects.buckets.get(name);
   if (bucket === undefined) throw new ObjectError('KeyMoved', `the partition does not have the bucket "${name}"`);
   return bucket;
 }

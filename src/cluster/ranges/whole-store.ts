@@ -24,8 +24,8 @@ function withTerms<T extends { readonly precondition?: api.Precondition | undefi
   return options.precondition !== undefined && terms === undefined ? undefined : { ...options, precondition: terms };
 }
 
-function withSent<T>({ parts, partition }: RangeContext, draft: api.Draft, send: (sent: SentDraft) => Promise<T>): Promise<T> {
-  return sendDraft(parts, draft, (moved) => send({ ...moved, from: partition, epoch: parts.epoch }));
+function withSent<T>({ dependencies, partition }: RangeContext, draft: api.Draft, send: (sent: SentDraft) => Promise<T>): Promise<T> {
+  return sendDraft(dependencies, draft, (moved) => send({ ...moved, from: partition, epoch: dependencies.epoch }));
 }
 
 /** Each call finds the owner again, so a read continues after a move. */
@@ -45,8 +45,8 @@ function sourceOf({ call }: RangeContext, router: KeyRouter): SourceStore {
   );
 }
 
-function wholeVersions({ parts, call }: RangeContext, router: KeyRouter, source: SourceStore): api.Versions {
-  const own = parts.objects.versions;
+function wholeVersions({ dependencies, call }: RangeContext, router: KeyRouter, source: SourceStore): api.Versions {
+  const own = dependencies.objects.versions;
   return {
     list: (bucket, given) =>
       joinVersions(
@@ -89,8 +89,8 @@ function wholeVersions({ parts, call }: RangeContext, router: KeyRouter, source:
 type FoundUpload = api.Upload & { readonly inBucket?: string };
 
 function wholeUploads(context: RangeContext, router: KeyRouter): api.MultipartUploads {
-  const { parts, call } = context;
-  const own = parts.objects.uploads;
+  const { dependencies, call } = context;
+  const own = dependencies.objects.uploads;
   const named = (bucket: api.Bucket, { key, id }: api.UploadName): OnBucket & api.UploadName => ({ ...on(bucket), key, id });
   const found = ({ name }: api.Bucket, upload: api.Upload): FoundUpload => ({ ...upload, inBucket: name });
   return {
@@ -122,7 +122,7 @@ function wholeUploads(context: RangeContext, router: KeyRouter): api.MultipartUp
     abort: (bucket, name, check) =>
       router.at(bucket, name.key, () => own.abort(bucket, name, check), check ? undefined : (to) => call(to, 'abort', named(bucket, name))),
     usage: (upload: FoundUpload) => {
-      const bucket = parts.objects.buckets.get(upload.inBucket ?? '');
+      const bucket = dependencies.objects.buckets.get(upload.inBucket ?? '');
       if (bucket === undefined) return own.usage(upload);
       return router.inRange(bucket, toBytes(upload.key), ({ partition }) => call(partition, 'usage', named(bucket, upload)));
     },
@@ -130,8 +130,8 @@ function wholeUploads(context: RangeContext, router: KeyRouter): api.MultipartUp
   };
 }
 
-function wholeBuckets({ parts, layouts, call, partition }: RangeContext): api.Buckets {
-  const own = parts.objects.buckets;
+function wholeBuckets({ dependencies, layouts, call, partition }: RangeContext): api.Buckets {
+  const own = dependencies.objects.buckets;
   return {
     get: (name) => own.get(name),
     all: () => own.all(),
@@ -149,7 +149,7 @@ function wholeBuckets({ parts, layouts, call, partition }: RangeContext): api.Bu
 }
 
 export function wholeStore(context: RangeContext): api.ObjectStore {
-  const own = context.parts.objects;
+  const own = context.dependencies.objects;
 const { call } = context;
 const router = new KeyRouter(context);
   const source = sourceOf(context, router);

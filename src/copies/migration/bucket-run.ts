@@ -40,7 +40,7 @@ export interface RunRequest {
   readonly blocksPublic: boolean;
 }
 
-export interface RunParts {
+export interface RunDependencies {
   readonly store: ObjectStore;
   readonly imports: ImportedVersions;
   readonly origins: Origins;
@@ -60,25 +60,25 @@ export class BucketRun {
 
   constructor(
     private readonly request: RunRequest,
-    private readonly parts: RunParts,
+    private readonly dependencies: RunDependencies,
   ) {
     this.#seen = { ...recordOf(this.#bucket).seen };
   }
 
   get #bucket(): Bucket | undefined {
-    return this.parts.store.buckets.get(this.request.bucket);
+    return this.dependencies.store.buckets.get(this.request.bucket);
   }
 
   async #hasVersions(): Promise<boolean> {
     const bucket = this.#bucket;
-    const page = bucket && (await this.parts.store.versions.list(bucket, { prefix: '', delimiter: '', after: '', limit: 1 }));
+    const page = bucket && (await this.dependencies.store.versions.list(bucket, { prefix: '', delimiter: '', after: '', limit: 1 }));
     return page?.versions[0] !== undefined || page?.next !== undefined;
   }
 
   /** A second server with a bucket of the same name would replace and remove what the first has given. */
   async #checkAddress(): Promise<void> {
     const earlier = recordOf(this.#bucket).last?.from;
-    if (earlier === undefined || earlier === this.parts.tally.report.from || this.request.hasNewAddress || !(await this.#hasVersions()))
+    if (earlier === undefined || earlier === this.dependencies.tally.report.from || this.request.hasNewAddress || !(await this.#hasVersions()))
       return;
     const hint = 'If this is the same server, add --new-address. A bucket cannot be migrated from two servers.';
     refuse('EEXIST', `the bucket "${this.request.bucket}" was copied from ${earlier}`, hint);
@@ -86,21 +86,21 @@ export class BucketRun {
 
   /** Creates the bucket once the source has shown that it exists. It has no owner, so policies alone decide who may use it. */
   async prepare(): Promise<void> {
-    const { store, source } = this.parts;
+    const { store, source } = this.dependencies;
     const { bucket: name, owner: creator, dryRun } = this.request;
     checkBucketName(name);
     const { state, objectLock } = await protectionOf({ source, name });
     await this.#checkAddress();
     await source.identify();
     // The bucket's ACLs stay off, also if a proxy hides the server from a later run.
-    this.parts.tally.report.from_minio = source.isMinio || recordOf(this.#bucket).last?.from_minio === true;
-    if (!dryRun) await this.parts.origins.enable();
+    this.dependencies.tally.report.from_minio = source.isMinio || recordOf(this.#bucket).last?.from_minio === true;
+    if (!dryRun) await this.dependencies.origins.enable();
     if (dryRun || this.#bucket !== undefined) return;
     await store.buckets.create({ name, owner: '', creator, versioning: { state, objectLock } });
   }
 
   async run(hasher: Hasher, large: Semaphore): Promise<void> {
-    const { store, source, origins, tally } = this.parts;
+    const { store, source, origins, tally } = this.dependencies;
     const { bucket: name, dryRun } = this.request;
     const { report } = tally;
     const protection = await protectionOf({ source, name });
@@ -117,7 +117,7 @@ this.#hasOwnObjects = hadVersions;
     const copiedMs = finishedMs(recordOf(bucket));
     const copier = new KeyCopier({
       ...this.request,
-      ...this.parts,
+      ...this.dependencies,
       hasher,
       large,
       from,
@@ -155,7 +155,7 @@ report.total_bytes = report.done_bytes;
   }
 
   async #count(from: SourceBucket): Promise<void> {
-    const { report } = this.parts.tally;
+    const { report } = this.dependencies.tally;
     let versions = 0;
 let bytes = 0;
     for await (const batch of sourceKeys(from))
@@ -170,7 +170,7 @@ report.total_bytes = bytes;
   }
 
   async #copy(pairs: AsyncGenerator<KeyPair, void, undefined>, copier: KeyCopier): Promise<void> {
-    const { store, source } = this.parts;
+    const { store, source } = this.dependencies;
     const unknownClasses = new Set<string>();
     const running = { keys: 0, versions: 0, failures: new Array<OperatingError>(), wake: (): void => undefined };
     const until = async (holds: () => boolean): Promise<void> => {
@@ -203,7 +203,7 @@ running.versions = running.versions - versions;
   }
 
   async #verifyHistories(from: SourceBucket): Promise<void> {
-    const { store, tally } = this.parts;
+    const { store, tally } = this.dependencies;
     for await (const { key, there, here } of pairedKeys(sourceKeys(from), store, bucketNamed(store, from.name))) {
       const own = here.map((listed) => ({ listed }));
       const { newer, gaps, extra } = compareHistories(there, own);
@@ -215,7 +215,7 @@ running.versions = running.versions - versions;
   }
 
   #leaveOut(reason: string): void {
-    this.parts.tally.problem({ key: null, version: null, reason, failed: false });
+    this.dependencies.tally.problem({ key: null, version: null, reason, failed: false });
   }
 
   /**
@@ -230,7 +230,7 @@ running.versions = running.versions - versions;
     apply: (bucket: Bucket) => Promise<unknown>,
     harm?: string,
   ): Promise<void> {
-    const { store, tally } = this.parts;
+    const { store, tally } = this.dependencies;
     const [wanted, present, seen = digestOf('')] = [digestOf(theirs ?? ''), digestOf(ours ?? ''), this.#seen[name]];
     if (wanted === seen) return;
     if (present !== wanted && present !== seen) throw new LeftOut('the bucket in this pool has a setting of its own, which stays');
@@ -246,7 +246,7 @@ running.versions = running.versions - versions;
   }
 
   async #protect({ state, objectLock, defaultRetention, hasExemptions, unknownLock }: Protection): Promise<void> {
-    const { buckets } = this.parts.store;
+    const { buckets } = this.dependencies.store;
     const report = (title: string) => (thrown: unknown) => {
       const error = asOperatingError(thrown);
       if (!(error instanceof LeftOut || error.code === 'EINVAL') || this.#bucket?.versioning === undefined) throw error;
@@ -269,7 +269,7 @@ running.versions = running.versions - versions;
 
   /** @param waitsForKeys a new quota is not set yet, because the source may hold more than its quota allows */
   async #quota(bytes: string | undefined, waitsForKeys: boolean): Promise<void> {
-    const { quotas } = this.parts;
+    const { quotas } = this.dependencies;
     const directory = this.#bucket?.directory;
     const own = directory === undefined ? undefined : (await quotas.quotasAround(directory)).find(([ino]) => ino === directory)?.[1];
     if (waitsForKeys && own?.bytesMax === undefined) return;
@@ -282,7 +282,7 @@ running.versions = running.versions - versions;
   async #dropOutdatedRules(theirs: string | undefined): Promise<void> {
     const ours = this.#bucket?.settings.get(LIFECYCLE_SETTING);
     if (ours === undefined || ours === theirs || digestOf(ours) !== this.#seen[LIFECYCLE_SETTING]) return;
-    await this.#follow(LIFECYCLE_SETTING, undefined, ours, (now) => this.parts.store.buckets.configure(now, LIFECYCLE_SETTING, undefined));
+    await this.#follow(LIFECYCLE_SETTING, undefined, ours, (now) => this.dependencies.store.buckets.configure(now, LIFECYCLE_SETTING, undefined));
   }
 
   /**
@@ -294,13 +294,13 @@ running.versions = running.versions - versions;
     const ours = this.#bucket?.settings.get(policy);
     if (this.request.dryRun || ours === undefined || digestOf(ours) !== this.#seen[policy]) return;
     const common = commonPolicy(ours, theirs);
-    await this.#follow(policy, common, ours, (now) => this.parts.store.buckets.configure(now, policy, common));
+    await this.#follow(policy, common, ours, (now) => this.dependencies.store.buckets.configure(now, policy, common));
     this.#hasNarrowed ||= common !== ours;
   }
 
   /** @param isLast the keys are copied; only this round reports problems */
   async #settings(isLast: boolean): Promise<void> {
-    const { store, source, tally, isEncrypted } = this.parts;
+    const { store, source, tally, isEncrypted } = this.dependencies;
     const { bucket: name } = this.request;
     let { blocksPublic } = this.request;
     const waitsForKeys = !isLast || tally.report.failures > 0;

@@ -1,5 +1,5 @@
 /** Creates the components of a namespace and connects them. It starts nothing and reads nothing. */
-import type { CoreParts } from '../namespace/inodes/core-parts.js';
+import type { CoreDependencies } from '../namespace/inodes/core-dependencies.js';
 import { Supervisor } from '../../base/tasks/supervisor.js';
 import { Activity } from '../namespace/api/activity.js';
 import { PoolGate } from '../namespace/gate.js';
@@ -116,7 +116,7 @@ const activity = new Activity(clock);
     classes,
     dedup: new PoolDedup(rewriting),
     loans,
-    rangeParts: { ...common, ...parts, objects, outbox, loans, quotas, snapshots },
+    rangeDependencies: { ...common, ...parts, objects, outbox, loans, quotas, snapshots },
     rollbacks: new PoolRollbacks({ ...restoring, snapshots }),
     lockedFiles,
     linkedLocks,
@@ -185,7 +185,7 @@ function windowPool({ storage, settings, clock }: NamespaceOptions): BufferPool 
 }
 
 function lostExtentsOf(
-  { writer, kept, activeInodes }: Pick<CoreParts, 'writer' | 'kept' | 'activeInodes'>,
+  { writer, kept, activeInodes }: Pick<CoreDependencies, 'writer' | 'kept' | 'activeInodes'>,
   { changes }: PoolObjects,
 ): LostExtents {
   return new LostExtents({

@@ -1,5 +1,5 @@
 /** The components of a namespace that the layers above it use. */
-import type { RangeParts } from '../partitioning/ranges/parts.js';
+import type { RangeDependencies } from '../partitioning/ranges/dependencies.js';
 import type { PathStore } from '../namespace/api/path-store.js';
 import type { MirrorStore } from '../namespace/api/mirrors.js';
 import type { Rollbacks } from '../namespace/api/rollback.js';
@@ -39,7 +39,7 @@ export class PublicComponents {
   readonly dedup: Components['dedup'];
   readonly rollbacks: Rollbacks;
   /** What moves between partitions work on. */
-  readonly rangeParts: RangeParts;
+  readonly rangeDependencies: RangeDependencies;
 
   constructor(components: Components) {
     this.metadataStore = components.metadataStore;
@@ -67,6 +67,6 @@ export class PublicComponents {
     this.classes = components.classes;
     this.dedup = components.dedup;
     this.rollbacks = components.rollbacks;
-    this.rangeParts = components.rangeParts;
+    this.rangeDependencies = components.rangeDependencies;
   }
 }

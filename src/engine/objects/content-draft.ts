@@ -6,7 +6,7 @@
  *   write, append, share ──▶ seal ──▶ take (in the publishing transaction) ──▶ close
  */
 import { Buffer } from 'node:buffer';
-import type { NamespaceParts } from '../namespace/parts.js';
+import type { NamespaceDependencies } from '../namespace/dependencies.js';
 import { assert } from '../../base/assert.js';
 import type { Clock } from '../../base/async/clock.js';
 import { asOperatingError, ignoreFailure, refuse, type OperatingError } from '../../base/errors.js';
@@ -41,7 +41,7 @@ import type { DraftBuffers } from './draft-buffers.js';
 import { summaryOf } from './key-lookup.js';
 import { OpenObject } from './open-object.js';
 
-export interface DraftOptions extends Pick<NamespaceParts, 'metadataStore' | 'activeInodes' | 'writer' | 'packer' | 'epoch'> {
+export interface DraftOptions extends Pick<NamespaceDependencies, 'metadataStore' | 'activeInodes' | 'writer' | 'packer' | 'epoch'> {
   readonly activity: Pick<Activity, 'during'>;
   readonly storage: Pick<Storage, 'smallBytesMax'>;
   readonly writeBack: Pick<WriteBack, 'room'>;

@@ -3,7 +3,7 @@
  * program that copies a bucket through the mount may create the entries in any order. Each move is one transaction, and a key works in
  * either place. The removals are noted only in memory, so all escaped keys are tried after a start.
  */
-import type { NamespaceParts } from '../namespace/parts.js';
+import type { NamespaceDependencies } from '../namespace/dependencies.js';
 import { within } from '../../base/async/waiting.js';
 import { asOperatingError, ignoreFailure, type ErrnoName } from '../../base/errors.js';
 import { CHANGE_STEP_ROWS } from '../../base/limits.js';
@@ -21,7 +21,7 @@ import type { ObjectChanges } from './object-changes.js';
 /** A lock, a quota or a binding that cannot update the kernel's caches keeps a key where it is. */
 const REFUSALS: ReadonlySet<ErrnoName> = new Set(['EPERM', 'EDQUOT', 'EROFS', 'ENOENT']);
 
-interface KeyMoverOptions extends Pick<NamespaceParts, 'metadataStore' | 'clock' | 'tasks' | 'stopped'> {
+interface KeyMoverOptions extends Pick<NamespaceDependencies, 'metadataStore' | 'clock' | 'tasks' | 'stopped'> {
   readonly changes: ObjectChanges;
   readonly tree: KeyTree;
 }

@@ -3,7 +3,7 @@
  * the range before the first byte, which keeps the content if the mount overwrites the file in place (I5). It never sees uncommitted writes.
  */
 import { Buffer } from 'node:buffer';
-import type { NamespaceParts } from '../namespace/parts.js';
+import type { NamespaceDependencies } from '../namespace/dependencies.js';
 import type { Clock } from '../../base/async/clock.js';
 import type { BlobId } from '../../base/data/ids.js';
 import { ignoreFailure, refuse } from '../../base/errors.js';
@@ -30,7 +30,7 @@ const ZEROS = Buffer.alloc(PIECE_BYTES);
 /** The extents that are read under the lock at a time. Inline ones may take 128 KiB each. */
 const SCAN_ROWS = 32;
 
-export interface OpenObjectOptions extends Pick<NamespaceParts, 'metadataStore' | 'activeInodes' | 'fetcher' | 'pins'> {
+export interface OpenObjectOptions extends Pick<NamespaceDependencies, 'metadataStore' | 'activeInodes' | 'fetcher' | 'pins'> {
   readonly activity: Pick<Activity, 'during'>;
   readonly storage: Pick<Storage, 'read' | 'sourceOf'>;
   /** Counts the full pieces that all readers hold. */

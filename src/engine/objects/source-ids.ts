@@ -14,13 +14,13 @@ import type { MetadataStore } from '../namespace/transactions/metadata-store.js'
 import { findObject, summaryOf } from './key-lookup.js';
 import { keyBytes } from './keys.js';
 
-interface Parts {
+interface Dependencies {
   readonly metadataStore: MetadataStore;
   readonly clock: Pick<Clock, 'yield'>;
 }
 
 /** A restored version repeats the mark of its original, so the oldest one counts. */
-async function findByMark({ metadataStore, clock }: Parts, bucket: Ino, key: string, id: string): Promise<VersionId | undefined> {
+async function findByMark({ metadataStore, clock }: Dependencies, bucket: Ino, key: string, id: string): Promise<VersionId | undefined> {
   const { index } = metadataStore;
   const hasId = async (ino: Ino): Promise<boolean> => {
     const value = await index.get(xattrKey(ino, `user.s3.${MARK_ENTRY}`));
@@ -41,10 +41,10 @@ async function findByMark({ metadataStore, clock }: Parts, bucket: Ino, key: str
 }
 
 /** The origin rows stay behind when a bucket is restored or moved, and older releases wrote none. The marks are then searched. */
-export async function findBySourceId(parts: Parts, bucket: Ino, text: string, id: string): Promise<VersionId | undefined> {
-  const { index } = parts.metadataStore;
+export async function findBySourceId(dependencies: Dependencies, bucket: Ino, text: string, id: string): Promise<VersionId | undefined> {
+  const { index } = dependencies.metadataStore;
   const key = originKey(bucket, text, originDigest(id));
   const value = await index.get(key);
   if (value !== undefined) return decodeOrigin({ key, value }).version;
-  return (await index.get(recordedKey(bucket))) === undefined ? findByMark(parts, bucket, keyBytes(text), id) : undefined;
+  return (await index.get(recordedKey(bucket))) === undefined ? findByMark(dependencies, bucket, keyBytes(text), id) : undefined;
 }

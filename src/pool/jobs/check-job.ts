@@ -2,7 +2,7 @@
  * Runs the check of an open pool as a job. The findings stay in memory until the next check, with the paths of the affected files, and the
  * command fetches them a page at a time. Repairs are allowed only while the pool is open without a mount and without services.
  */
-import type { ServiceParts } from '../../engine/durability/jobs/parts.js';
+import type { ServiceDependencies } from '../../engine/durability/jobs/dependencies.js';
 import { OperatingError } from '../../base/errors.js';
 import { check, repair, type CheckOptions, type CheckPhase, type CheckReport } from '../../engine/durability/check/check.js';
 import type { Finding, FindingCode } from '../../engine/durability/check/finding.js';
@@ -59,7 +59,7 @@ const PHASES: Readonly<Record<CheckPhase, string>> = {
   records: 'records on the disks',
 };
 
-export interface CheckJobOptions extends Pick<ServiceParts, 'index' | 'storage' | 'diskSet' | 'clock' | 'log'> {
+export interface CheckJobOptions extends Pick<ServiceDependencies, 'index' | 'storage' | 'diskSet' | 'clock' | 'log'> {
   readonly namespace: Pick<PoolNamespace, 'metadataStore' | 'loans'>;
   readonly metadata: Pick<MetadataAudit, 'run'>;
   /** Writes an index backup. It is called before repairs. */

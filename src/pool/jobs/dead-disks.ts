@@ -15,7 +15,7 @@ import type { Supervisor } from '../../base/tasks/supervisor.js';
 import type { Task } from '../../base/tasks/task.js';
 import { takesWrites } from '../../data/disk/disk-set.js';
 import type { Membership } from '../../data/disk/identity/membership.js';
-import type { ServiceParts } from '../../engine/durability/jobs/parts.js';
+import type { ServiceDependencies } from '../../engine/durability/jobs/dependencies.js';
 import type { DeadShards } from '../../engine/durability/repair/dead-shards.js';
 import type { HealResult } from '../../engine/durability/repair/heal.js';
 import type { PoolNamespace } from '../../engine/filesystem/pool-namespace.js';
@@ -26,7 +26,7 @@ import { rebuildObstacles, type DiskUse, type Obstacle, type RebuildScene } from
 import type { CountedContents, DiskContents } from './disk-contents.js';
 import type { JobRunner } from './jobs.js';
 
-export interface DeadDisksOptions extends Pick<ServiceParts, 'index' | 'storage' | 'diskSet' | 'clock' | 'log'> {
+export interface DeadDisksOptions extends Pick<ServiceDependencies, 'index' | 'storage' | 'diskSet' | 'clock' | 'log'> {
   readonly namespace: Pick<PoolNamespace, 'classes' | 'space' | 'gate'>;
   readonly outages: Pick<PlannedOutages, 'has'> | undefined;
   readonly contents: Pick<DiskContents, 'current' | 'isOutdated'>;

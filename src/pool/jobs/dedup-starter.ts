@@ -2,7 +2,7 @@
  * Starts the dedup job in idle time, if the setting asks for that and the pool has new data. In a pool that was ever deduplicated, it also
  * counts the saving again when the amount of data has changed.
  */
-import type { ServiceParts } from '../../engine/durability/jobs/parts.js';
+import type { ServiceDependencies } from '../../engine/durability/jobs/dependencies.js';
 import { ignoreFailure, refuse } from '../../base/errors.js';
 import type { Task } from '../../base/tasks/task.js';
 import { Pace } from '../../engine/durability/jobs/pace.js';
@@ -13,7 +13,7 @@ import type { Storage } from '../../data/storage/api/storage.js';
 import { DEDUP_IDLE_MS, DEDUP_OVERDUE_MS, DEDUP_PAUSE_FACTOR, DEDUP_PAUSE_MS } from '../limits.js';
 import type { JobRunner } from './jobs.js';
 
-export interface DedupStarterOptions extends Pick<ServiceParts, 'index' | 'clock' | 'tasks'> {
+export interface DedupStarterOptions extends Pick<ServiceDependencies, 'index' | 'clock' | 'tasks'> {
   readonly namespace: Pick<PoolNamespace, 'dedup' | 'activity' | 'gate'>;
   readonly storage: Pick<Storage, 'nextBlob' | 'storesInFull'>;
   readonly jobs: JobRunner;

@@ -5,7 +5,7 @@
  */
 import { open, readdir, rm, stat } from 'node:fs/promises';
 import { basename, dirname, isAbsolute, join } from 'node:path';
-import type { ServiceParts } from '../../engine/durability/jobs/parts.js';
+import type { ServiceDependencies } from '../../engine/durability/jobs/dependencies.js';
 import type { Clock } from '../../base/async/clock.js';
 import type { MessageCipher } from '../../base/crypto/message-cipher.js';
 import { asOperatingError, ignoreFailure, isErrno, OperatingError, orElse } from '../../base/errors.js';
@@ -31,7 +31,7 @@ import type { KeptBlobs } from '../../engine/namespace/content/kept-blobs.js';
 import { renameDurably } from '../config/folders.js';
 import type { Settings } from '../config/settings.js';
 
-export interface BackupJobsOptions extends Pick<ServiceParts, 'index' | 'diskSet' | 'clock' | 'log'> {
+export interface BackupJobsOptions extends Pick<ServiceDependencies, 'index' | 'diskSet' | 'clock' | 'log'> {
   readonly kept: Pick<KeptBlobs, 'viewForBackup'>;
   /** Encrypts the backups and exports of an encrypted pool. */
   readonly cipher?: MessageCipher | undefined;

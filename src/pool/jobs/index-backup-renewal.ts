@@ -5,7 +5,7 @@
  * Kept blobs wait for up to KEPT_BLOBS_MS, so that a busy repacker causes few backups. They are released sooner after a conversion, while a
  * disk is missing or leaving, and when their space is needed.
  */
-import type { ServiceParts } from '../../engine/durability/jobs/parts.js';
+import type { ServiceDependencies } from '../../engine/durability/jobs/dependencies.js';
 import type { DeadShards } from '../../engine/durability/repair/dead-shards.js';
 import { Mutex } from '../../base/async/mutex.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
@@ -26,7 +26,7 @@ import { indexGroup } from '../members/index-protection.js';
 import type { BackupJobs } from './index-backup-job.js';
 import { IndexBackupRoom } from './index-backup-room.js';
 
-export interface RenewalOptions extends Pick<ServiceParts, 'diskSet' | 'storage' | 'tasks' | 'clock' | 'log'> {
+export interface RenewalOptions extends Pick<ServiceDependencies, 'diskSet' | 'storage' | 'tasks' | 'clock' | 'log'> {
   readonly namespace: Pick<PoolNamespace, 'kept' | 'space' | 'metadataStore'>;
   readonly backups: Pick<BackupJobs, 'completeStamp' | 'unpackedBytes' | 'renew' | 'lacksCopies'>;
   readonly external: Pick<ExternalLog, 'renewCheckpoint'> | undefined;

@@ -3,13 +3,13 @@
  * (I14), so users must not be able to take that room (I18).
  */
 import { ignoreFailure } from '../../base/errors.js';
-import type { ServiceParts } from '../../engine/durability/jobs/parts.js';
+import type { ServiceDependencies } from '../../engine/durability/jobs/dependencies.js';
 import { backupBytes, listBackups } from '../../engine/durability/recover/index-backups.js';
 import type { PoolNamespace } from '../../engine/filesystem/pool-namespace.js';
 import { BACKUP_BYTES_PER_INODE, BACKUP_GROWTH, BACKUP_SHARE_OF_DATA } from '../limits.js';
 import type { BackupJobs } from './index-backup-job.js';
 
-export interface IndexBackupRoomOptions extends Pick<ServiceParts, 'diskSet' | 'storage' | 'clock'> {
+export interface IndexBackupRoomOptions extends Pick<ServiceDependencies, 'diskSet' | 'storage' | 'clock'> {
   readonly namespace: Pick<PoolNamespace, 'metadataStore'>;
   readonly backups: Pick<BackupJobs, 'completeStamp' | 'unpackedBytes'>;
 }

@@ -5,7 +5,7 @@
 import { within } from '../../base/async/waiting.js';
 import { asOperatingError, OperatingError } from '../../base/errors.js';
 import type { Supervisor } from '../../base/tasks/supervisor.js';
-import type { ServiceParts } from '../../engine/durability/jobs/parts.js';
+import type { ServiceDependencies } from '../../engine/durability/jobs/dependencies.js';
 import { tableRange, TABLES } from '../../metadata/index/schema/tables.js';
 import { BACKUP_FIRST_MS, BACKUP_POLL_MS, BACKUP_STOP_MS } from '../limits.js';
 import type { BackupJobs } from './index-backup-job.js';
@@ -13,7 +13,7 @@ import type { JobRunner } from './jobs.js';
 
 const POLL_MS = 20;
 
-export interface BackupScheduleOptions extends Pick<ServiceParts, 'index' | 'clock' | 'log'> {
+export interface BackupScheduleOptions extends Pick<ServiceDependencies, 'index' | 'clock' | 'log'> {
   readonly backups: Pick<BackupJobs, 'isDue' | 'isRecent'>;
   readonly jobs: Pick<JobRunner, 'start' | 'status' | 'isActive'>;
 }

@@ -12,7 +12,7 @@
  *
  * Each open pool has one runner, which is stopped before the layers below it are closed.
  */
-import type { ServiceParts } from '../../engine/durability/jobs/parts.js';
+import type { ServiceDependencies } from '../../engine/durability/jobs/dependencies.js';
 import { asOperatingError, crashOnBug, OperatingError } from '../../base/errors.js';
 import type { TaskStatus } from '../../base/tasks/task.js';
 import { JobEnded, JobUnfinished, type JobContext, type JobKind, type JobOptions } from '../../engine/durability/jobs/job.js';
@@ -53,7 +53,7 @@ interface Run {
   passing: Promise<void> | undefined;
 }
 
-export interface JobRunnerOptions extends Pick<ServiceParts, 'index' | 'clock' | 'log'> {
+export interface JobRunnerOptions extends Pick<ServiceDependencies, 'index' | 'clock' | 'log'> {
   /** The pool was opened read-only, so no job that writes may start. */
   readonly readOnly: boolean;
 }

@@ -3,7 +3,7 @@
  * find, start heal, drain and conversions as jobs (jobs.ts) when needed, and run the collector and the compactor. They wake when a disk returns or
  * damage is found, and poll for membership changes. They start when the pool is open, and stop before it closes.
  */
-import type { ServiceParts } from '../../engine/durability/jobs/parts.js';
+import type { ServiceDependencies } from '../../engine/durability/jobs/dependencies.js';
 import { Mutex } from '../../base/async/mutex.js';
 import { within } from '../../base/async/waiting.js';
 import { ignoreFailure, orElse } from '../../base/errors.js';
@@ -65,7 +65,7 @@ const DAMAGED_BLOBS_MAX = 4096;
 const BAD_RECORD: ReadonlySet<string> = new Set(['EBADMSG', 'ENODATA', 'EIO']);
 
 export interface ServicesOptions
-  extends Pick<RenewalOptions, 'backups'>, Pick<ServiceParts, 'index' | 'storage' | 'diskSet' | 'clock' | 'log'> {
+  extends Pick<RenewalOptions, 'backups'>, Pick<ServiceDependencies, 'index' | 'storage' | 'diskSet' | 'clock' | 'log'> {
   readonly external: Pick<ExternalLog, 'renewCheckpoint' | 'trouble'> | undefined;
   readonly working: Pick<ReadableReplica, 'trouble'>;
   readonly namespace: PoolNamespace;

@@ -7,7 +7,7 @@ import type { DiskNumber } from '../../base/data/ids.js';
 import type { Supervisor } from '../../base/tasks/supervisor.js';
 import type { Task } from '../../base/tasks/task.js';
 import { takesWrites } from '../../data/disk/disk-set.js';
-import type { ServiceParts } from '../../engine/durability/jobs/parts.js';
+import type { ServiceDependencies } from '../../engine/durability/jobs/dependencies.js';
 import { RoomSpreader } from '../../engine/durability/space/room-spreader.js';
 import type { PoolNamespace } from '../../engine/filesystem/pool-namespace.js';
 import type { ClassRow } from '../../metadata/index/schema/class-rows.js';
@@ -17,7 +17,7 @@ import { SPREAD_REST_FACTOR, UNEVEN_POLL_MS, UNEVEN_SHARE_MIN } from '../limits.
 import { disksOfClass } from '../members/class-disks.js';
 import type { JobRunner } from './jobs.js';
 
-export interface UnevenDisksOptions extends Pick<ServiceParts, 'storage' | 'diskSet' | 'clock' | 'log'> {
+export interface UnevenDisksOptions extends Pick<ServiceDependencies, 'storage' | 'diskSet' | 'clock' | 'log'> {
   readonly namespace: PoolNamespace;
   readonly jobs: Pick<JobRunner, 'start' | 'isActive'>;
 }

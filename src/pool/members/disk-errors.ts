@@ -6,14 +6,14 @@ import { integer } from '../../base/data/schemas.js';
 import { asOperatingError } from '../../base/errors.js';
 import type { Supervisor } from '../../base/tasks/supervisor.js';
 import type { SetMember } from '../../data/disk/disk-set.js';
-import type { ServiceParts } from '../../engine/durability/jobs/parts.js';
+import type { ServiceDependencies } from '../../engine/durability/jobs/dependencies.js';
 import { diskErrorsKey, encodeSetting, jsonSetting } from '../../metadata/index/schema/pool-rows.js';
 import { DISK_ERRORS_SAVE_MS } from '../limits.js';
 
 /** Pairs of a disk's number and its count. Disks without errors are left out. */
 const rowSchema = v.array(v.tuple([integer(1), integer(1)]));
 
-type DiskErrorsOptions = Pick<ServiceParts, 'index' | 'diskSet' | 'log'>;
+type DiskErrorsOptions = Pick<ServiceDependencies, 'index' | 'diskSet' | 'log'>;
 
 export class DiskErrors {
   readonly #options: DiskErrorsOptions;

@@ -11,7 +11,7 @@
  * It keeps I7: a vote moves before its disk leaves, and a disk leaves only when no blob has a shard on it. It is created with the pool, and
  * stopped before the log closes.
  */
-import type { ServiceParts } from '../../engine/durability/jobs/parts.js';
+import type { ServiceDependencies } from '../../engine/durability/jobs/dependencies.js';
 import { must } from '../../base/assert.js';
 import type { Random } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
@@ -32,7 +32,7 @@ import { leftText, refuseShortage, remaindersWithout } from './class-disks.js';
 import { checkPlacement, indexGroup, storeIndexGroup, strongerCode, checkPlaced } from './index-protection.js';
 import { nextStepAround, type Chooses, type DeadMembers } from './voter-placement.js';
 
-export interface MembershipChangerOptions extends Pick<ServiceParts, 'diskSet' | 'tasks' | 'clock' | 'log' | 'index'> {
+export interface MembershipChangerOptions extends Pick<ServiceDependencies, 'diskSet' | 'tasks' | 'clock' | 'log' | 'index'> {
   readonly quorum: QuorumLog;
   readonly random: Random;
   readonly deadDisks: DeadMembers;

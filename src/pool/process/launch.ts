@@ -183,7 +183,7 @@ export async function becomeDaemon(
   const environment = environmentWords({ ...process.env, ...DAEMON_ENVIRONMENT, ...passed });
   // Pass on the connection that the service manager kept from the last daemon.
   const kept = takeoverOf(process.env, process.pid)?.connection ?? -1;
-  const status = io.become(process.execPath, [...daemonCommand(), ...daemonArguments(options)], environment, kept, key ?? -1);
+  const status = io.exec(process.execPath, [...daemonCommand(), ...daemonArguments(options)], environment, kept, key ?? -1);
   return new OperatingError(errnoName(-status), 'the daemon could not be executed', { path: process.execPath });
 }
 

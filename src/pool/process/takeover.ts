@@ -95,7 +95,7 @@ export function execNextDaemon(
   const words = [...command, ...process.argv.slice(2)];
   const passed = connection === undefined ? {} : { [CONNECTION]: String(connection), [STOP]: stop ? '1' : '' };
   // The priority survives execve(2). Reset it, because the next daemon raises its main thread above its other threads again.
-  nativeIo().stayBehind();
+  nativeIo().restorePriority();
   const key = keys && createKeyDescriptor(keys);
   const environment = environmentWords({
     ...process.env,
@@ -103,7 +103,7 @@ export function execNextDaemon(
     ...listeners?.environment,
     ...(key !== undefined && { [KEY_DESCRIPTOR]: String(key) }),
   });
-  const status = nativeIo().become(program, words, environment, connection ?? -1, key ?? -1, ...(listeners?.descriptors ?? []));
+  const status = nativeIo().exec(program, words, environment, connection ?? -1, key ?? -1, ...(listeners?.descriptors ?? []));
   // Close the connection now. A hung thread may keep this process from exiting, and programs on the mount must not wait for it.
   if (connection !== undefined) closeSync(connection);
   return new OperatingError(errnoName(-status), 'the next daemon could not be executed, so the mount ends', { path: program });

@@ -7,7 +7,7 @@
  * index backup and export stays readable.
  */
 import { Buffer } from 'node:buffer';
-import type { ServiceParts } from '../../engine/durability/jobs/parts.js';
+import type { ServiceDependencies } from '../../engine/durability/jobs/dependencies.js';
 import type { Clock, Random } from '../../base/async/clock.js';
 import { Mutex } from '../../base/async/mutex.js';
 import { SharedKey } from '../../base/crypto/key-shares.js';
@@ -30,7 +30,7 @@ const LOST = 'the key that protects the stored secrets of this pool cannot be fo
 const LOST_HINT =
   "It needs two of the pool's disks, or one and the file POOL_ID.share of the old machine. Bring them back and restart the pool, or enter the secret again.";
 
-export interface PoolSecretsOptions extends Pick<ServiceParts, 'index' | 'diskSet' | 'log'> {
+export interface PoolSecretsOptions extends Pick<ServiceDependencies, 'index' | 'diskSet' | 'log'> {
   readonly quorum: Pick<QuorumLog, 'writable' | 'external' | 'purge'>;
   readonly features: { require(features: readonly OptionalFeature[]): Promise<void> };
   readonly environment: {

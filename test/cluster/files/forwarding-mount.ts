@@ -18,7 +18,7 @@ import { mountFuse } from '../../../src/frontend/fuse/mount.js';
 
 const [name = '', mountpoint = ''] = process.argv.slice(2);
 // Like a daemon. Each request wakes this process several times, which is slow on a busy machine at normal priority.
-nativeIo().goBefore(DAEMON_NICE_STEPS);
+nativeIo().raisePriority(DAEMON_NICE_STEPS);
 const log = (): void => undefined;
 const folders = ownFolders();
 const definition = await readDefinition(folders, name);

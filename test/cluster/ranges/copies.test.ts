@@ -91,7 +91,7 @@ const { index, namespace } = rig.pool(0);
       exported === 'before a step' ? { ...whole, move } : later,
       0,
     );
-    await new BucketCopies(namespace.rangeParts, 0, () => undefined).saveLayout(Bucket);
+    await new BucketCopies(namespace.rangeDependencies, 0, () => undefined).saveLayout(Bucket);
     for (const { name } of namespace.snapshots.all()) await namespace.snapshots.delete(name);
     await finishRestore(index, 1);
     await discardUnknown(index);

@@ -140,7 +140,7 @@ partition.leader = undefined;
 const pool = await this.#open(partition, clock);
     const { namespace, index, storage } = pool;
     const ranges = new BucketRanges({
-      parts: namespace.rangeParts, map: new BucketMap({ kv }), leadership, clock, log, stepFiles: 3, backups: async () => [],
+      dependencies: namespace.rangeDependencies, map: new BucketMap({ kv }), leadership, clock, log, stepFiles: 3, backups: async () => [],
       ask: (to, question) => this.#send(clock, async () => this.#leader(to).ranges.answer(copyOf(question))),
       checkpoint: () => index.durable().then(() => void (this.keepsCheckpoints && (partition.checkpointed = partition.entries.length))),
     });

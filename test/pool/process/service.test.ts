@@ -188,7 +188,7 @@ t.test('messages', async (t) => {
   const io = nativeIo();
   t.equal(io.sendDatagram('/nowhere/at/all', 'x', -1), -errnoNumber('ENOENT'));
   t.equal(io.sendDatagram('/' + 'x'.repeat(107), 'x', -1), -errnoNumber('EINVAL'), 'longer than an address');
-  t.equal(io.become('/nowhere/at/all', ['x'], [], -1), -errnoNumber('ENOENT'));
+  t.equal(io.exec('/nowhere/at/all', ['x'], [], -1), -errnoNumber('ENOENT'));
   t.notOk(await exists('/nowhere'));
 });
 

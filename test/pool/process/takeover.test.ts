@@ -25,7 +25,7 @@ const DAEMON = `
   import { nativeIo } from ${source('base/native/native-io.js')};
   import { execNextDaemon } from ${source('pool/process/takeover.js')};
   console.log(getPriority());
-  if (nativeIo().goBefore(${DAEMON_NICE_STEPS}) < 0) console.log('not permitted');
+  if (nativeIo().raisePriority(${DAEMON_NICE_STEPS}) < 0) console.log('not permitted');
   else console.log(execNextDaemon({ connection: openSync('/dev/null'), stop: false }, [process.execPath, '-p', 'os.getPriority()']));`;
 
 t.test('it begins with the priority that the last daemon began with', async (t) => {

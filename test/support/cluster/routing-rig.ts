@@ -216,7 +216,7 @@ const node = this.node(nodeNumber);
     });
     this.#closing.push(() => front.drain().finally(() => leadership.close()));
     const store = front.wholeStore({
-      parts: pool.namespace.rangeParts,
+      dependencies: pool.namespace.rangeDependencies,
       checkpoint: () => partition.checkpoint?.() ?? pool.index.durable(),
       stepFiles: 4,
     });

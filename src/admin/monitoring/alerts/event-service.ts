@@ -41,7 +41,7 @@ export interface EventServiceOptions {
 }
 
 /** The parts that exist once this process holds the store's lock. */
-interface Parts {
+interface Components {
   readonly store: EventStore;
   readonly tracker: EventTracker;
   readonly hardware: HardwareWatch;
@@ -55,7 +55,7 @@ export class EventService {
   readonly #options: EventServiceOptions;
   readonly #stopping = new AbortController();
   #lasting = false;
-  #parts: Parts | undefined;
+  #parts: Components | undefined;
   #opening: Promise<void> | undefined;
   #observing: Promise<void> | undefined;
   #stopped: Promise<void> | undefined;
@@ -112,7 +112,7 @@ await this.#opening;
   }
 
   /** Returns a text that changes when the status is likely to have changed. */
-  #signsNow({ store }: Parts): string {
+  #signsNow({ store }: Components): string {
     const { diskSet, jobs, readOnlyReason } = this.#options.pool;
     return JSON.stringify([
       diskSet.members().map(({ member, state, readOnly }) => [member.id, member.state, state === 'offline', readOnly]),
@@ -143,7 +143,7 @@ await this.#opening;
     if (dispatcher !== undefined && systemClock.monotonicMs() >= dispatcher.dueMs) await dispatcher.dispatch();
   }
 
-  async #observe(parts: Parts, last: boolean): Promise<void> {
+  async #observe(parts: Components, last: boolean): Promise<void> {
     this.#signs = this.#signsNow(parts);
     const status = await this.#options.status().catch((thrown: unknown) => asOperatingError(thrown));
     this.#statusAtMs = systemClock.monotonicMs() + STATUS_INTERVAL_MS;
@@ -217,7 +217,7 @@ return this.#stopped;
   }
 
   /** A command may close the pool as soon as its job has ended, so the outcome is recorded here, unless a slow disk would delay that. */
-  async #finish(parts: Parts): Promise<void> {
+  async #finish(parts: Components): Promise<void> {
     const isSlow = this.#options.pool.diskSet.members().some(({ state }) => state === 'suspect');
     if (!isSlow && (this.#signsNow(parts) !== this.#signs || parts.tracker.dueMs < Infinity)) await this.#observe(parts, true);
     await new Promise<void>((resolve) => {

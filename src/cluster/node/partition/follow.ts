@@ -1,6 +1,6 @@
 /** Follows a partition's log into the working replica that the partition's daemon opens when this node takes the lead. */
 import { join } from 'node:path';
-import type { NodeParts } from './node-parts.js';
+import type { NodeDependencies } from './node-dependencies.js';
 import { must } from '../../../base/assert.js';
 import { systemClock, systemRandom } from '../../../base/async/clock.js';
 import { cipherFor } from '../../../base/crypto/message-cipher.js';
@@ -19,7 +19,7 @@ import type { PoolDefinition } from '../../../pool/config/pool-definition.js';
 import { compareAdvance } from '../../../metadata/quorum/api/point.js';
 import { SeenFile } from './seen-file.js';
 
-export interface PartitionOnNode extends Pick<NodeParts, 'folders' | 'definition' | 'kv' | 'log'> {
+export interface PartitionOnNode extends Pick<NodeDependencies, 'folders' | 'definition' | 'kv' | 'log'> {
   /** The default is the definition's field `cluster`. */
   readonly place?: { readonly name: string; readonly partition: number };
   /** The partition's own keys. */

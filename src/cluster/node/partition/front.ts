@@ -2,7 +2,7 @@
  * Connects the daemon of one partition with the rest of its cluster. It serves S3 to the routers and answers the other partitions, keeps
  * the bucket map and the accounts in step, and completes the control requests that concern more than this partition.
  */
-import type { NodeParts } from './node-parts.js';
+import type { NodeDependencies } from './node-dependencies.js';
 import type { RestOfCluster } from '../../../admin/api/host.js';
 import type { AnyRequest, Asked } from '../../../admin/api/operation.js';
 import { ControlClient } from '../../../admin/socket/control-client.js';
@@ -40,7 +40,7 @@ import type { MovedBuckets } from '../../../engine/namespace/api/snapshots.js';
 import type { PoolObjects } from '../../../engine/objects/pool-objects.js';
 import { forwardForOperator, forwardForUser } from './console-front.js';
 import { defineEverywhere } from './definition-requests.js';
-import { serveMounts, type MountedParts } from './mount-service.js';
+import { serveMounts, type MountedPartition } from './mount-service.js';
 import type { SharedWithLeader } from './shared-settings.js';
 import { serveLoans, type LoanServiceOptions } from '../../loans/loan-service.js';
 import type { BucketRanges } from '../../ranges/bucket-ranges.js';
@@ -51,7 +51,7 @@ import { readPartition } from './read-partition.js';
 import { LenderStores } from './lender-stores.js';
 import { OPERATOR_SERVICE } from '../../../admin/servers/console-runner.js';
 
-export interface PartitionFrontOptions extends Pick<NodeParts, 'kv' | 'peers' | 'log'> {
+export interface PartitionFrontOptions extends Pick<NodeDependencies, 'kv' | 'peers' | 'log'> {
   /** The name of the cluster. */
   readonly cluster: string;
   readonly leadership: Leadership;
@@ -68,7 +68,7 @@ export interface PartitionFrontOptions extends Pick<NodeParts, 'kv' | 'peers' | 
 }
 
 /** The open partition. */
-interface Parts {
+interface OpenPartition {
   readonly store: PoolObjects;
   readonly templates?: Templates;
   /** Resolves when all that was committed is durable. */
@@ -109,7 +109,7 @@ export class PartitionFront implements RestOfCluster, SiteCluster {
   readonly #map: BucketMap;
   readonly #caller: Caller<Methods>;
   readonly #copies = new Semaphore(COPIES_MAX);
-  #parts: Parts | undefined;
+  #parts: OpenPartition | undefined;
   #owned: OwnedAccounts | undefined;
   #copied: CopiedAccounts | undefined;
   #stopPolling: Cancel | undefined;
@@ -142,7 +142,7 @@ export class PartitionFront implements RestOfCluster, SiteCluster {
   }
 
   /** Returns the store that requests must use, which has all keys of split buckets. It precedes `attach`. */
-  wholeStore(options: Pick<RangeServiceOptions, 'parts' | 'checkpoint' | 'stepFiles'>): ObjectStore {
+  wholeStore(options: Pick<RangeServiceOptions, 'dependencies' | 'checkpoint' | 'stepFiles'>): ObjectStore {
     const backups: RangeServiceOptions['backups'] = () => backupScopes(options.parts.metadataStore.index);
     this.#ranges = new RangeService({ ...this.#options, ...options, backups, map: this.#map, clock: systemClock });
     return this.ranges.store;
@@ -153,7 +153,7 @@ export class PartitionFront implements RestOfCluster, SiteCluster {
   }
 
   /** The daemon calls this once its pool is open, before it serves anything. @throws OperatingError */
-  async attach(parts: Parts): Promise<void> {
+  async attach(parts: OpenPartition): Promise<void> {
     const { leadership, socketOf, log } = this.#options;
     this.#parts = parts;
 const { store, durable } = this.#parts;
@@ -185,7 +185,7 @@ this.#copied = copied;
   }
 
   /** Serves the mounts of all nodes. @param self the name of this node @throws OperatingError */
-  async serveMounts(parts: MountedParts, self: string): Promise<void> {
+  async serveMounts(parts: MountedPartition, self: string): Promise<void> {
     const { socketOf, log } = this.#options;
     this.#files = await serveMounts(parts, { path: socketOf(FILES_SERVICE), self, confirm: () => this.#confirm(), log });
   }
@@ -384,7 +384,7 @@ const request = call.request;
     return { bucket, store: remoteSource(source, this.#copies) };
   }
 
-  #methods({ store, control, templates }: Parts): Methods {
+  #methods({ store, control, templates }: OpenPartition): Methods {
     const source = sourceMethods(this.ranges.store);
     const summaries = (): BucketSummary[] =>
       store.buckets.all().map(({ name, owner, createdSeconds }) => ({ name, owner, createdSeconds }));

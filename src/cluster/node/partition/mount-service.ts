@@ -7,13 +7,13 @@ import type { StatusReport } from '../../../admin/monitoring/api/status-report.j
 import type { Pool } from '../../../pool/pool.js';
 import { describeInode } from '../../../admin/files/where.js';
 
-export interface MountedParts {
+export interface MountedPartition {
   readonly pool: Pool;
   readonly status: () => Promise<StatusReport>;
 }
 
 export function serveMounts(
-  { pool, status }: MountedParts,
+  { pool, status }: MountedPartition,
   options: Omit<FileServerOptions, 'namespaceFor' | 'describe'>,
 ): Promise<FileServer> {
   const { namespace } = pool;

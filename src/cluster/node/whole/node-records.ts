@@ -1,5 +1,5 @@
 /** What a node tells the others about itself: the audit logs and the events of the partitions that it leads or has led. */
-import type { NodeParts } from '../partition/node-parts.js';
+import type { NodeDependencies } from '../partition/node-dependencies.js';
 import { systemClock, systemRandom } from '../../../base/async/clock.js';
 import { cipherFor } from '../../../base/crypto/message-cipher.js';
 import type { PoolKeys } from '../../../base/crypto/pool-keys.js';
@@ -22,7 +22,7 @@ import { partitionKeys } from '../partition/partition-keys.js';
 /** Unlike the other services, a node offers this one whatever it leads. */
 export const RECORDS_SERVICE = 'records';
 
-export interface RecordsOptions extends Pick<NodeParts, 'folders' | 'cluster' | 'view'> {
+export interface RecordsOptions extends Pick<NodeDependencies, 'folders' | 'cluster' | 'view'> {
   readonly keys: PoolKeys | undefined;
 }
 

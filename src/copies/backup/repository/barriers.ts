@@ -3,11 +3,11 @@ import { ACCESS_ACL } from '../../../engine/namespace/api/acl.js';
 import { type Barriers, barrierOf } from '../../../engine/namespace/api/restore-plan.js';
 import { isOpenMode } from '../../../engine/namespace/tree/private-paths.js';
 import type { Tree } from './log.js';
-import type { RepositoryParts } from './parts.js';
+import type { RepositoryDependencies } from './dependencies.js';
 import { decodeAttributes, decodeLink, nameKey, ROW, rowKey } from './rows.js';
 
 /** @throws OperatingError, also if the point lacks the path */
-export async function readBarriers(store: RepositoryParts, { root, top }: Tree, path: readonly string[]): Promise<Barriers> {
+export async function readBarriers(store: RepositoryDependencies, { root, top }: Tree, path: readonly string[]): Promise<Barriers> {
   const get = async (key: string): Promise<string | undefined> => (await store.trees.page(root, key, `${key}\0`)).values[0];
   const found: string[] = [];
   let id = top;

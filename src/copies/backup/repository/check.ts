@@ -14,7 +14,7 @@ import { expectedPoints, type LogState, recordKey } from './log.js';
 import { Marks } from './marks.js';
 import { coversAll, type ListedPack, listPacks, type PackId, packPrefix, rangeBytes, type Ranges, runOf } from './packs/pack-format.js';
 import { hasWholeSize } from './packs/pack-reader.js';
-import type { RepositoryParts } from './parts.js';
+import type { RepositoryDependencies } from './dependencies.js';
 import { Repair, type Repaired } from './repair.js';
 
 /** In the progress, walking a node counts as much as reading this many bytes. */
@@ -57,7 +57,7 @@ export class Check {
   #totalBytes = 0;
 
   constructor(
-    private readonly store: RepositoryParts,
+    private readonly store: RepositoryDependencies,
     private readonly header: RepositoryHeader,
     private readonly options: CheckOptions,
   ) {

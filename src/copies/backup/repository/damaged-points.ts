@@ -6,7 +6,7 @@ import { DAMAGED_PACKS_MAX, VISITED_MAX } from '../limits.js';
 import type { Tree } from './log.js';
 import { copyOf } from './marks.js';
 import { type PackId, type Ranges, subtract } from './packs/pack-format.js';
-import type { RepositoryParts } from './parts.js';
+import type { RepositoryDependencies } from './dependencies.js';
 import { PointWalk } from './point-walk.js';
 import { decodePiece, kindOf, type Piece, ROW } from './rows.js';
 import type { NodeRef } from './tree.js';
@@ -16,7 +16,7 @@ export class DamagedPoints {
   /** Points share most of their nodes. */
   readonly #verdicts = new Map<NodeRef, boolean>();
 
-  constructor(private readonly store: RepositoryParts) {}
+  constructor(private readonly store: RepositoryDependencies) {}
 
   /** Notes the ranges of a pack that cannot be read. Past the limit, all data counts as unreadable. */
   add(id: PackId, lacking: Ranges): void {

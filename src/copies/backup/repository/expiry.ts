@@ -13,7 +13,7 @@ import type { StoredObject } from './packs/objects.js';
 import { type ListedPack, listPacks, type PackObject, rangeBytes, type Ranges, readsOf, runOf } from './packs/pack-format.js';
 import { ignoreDamage } from './packs/pack-reader.js';
 import { PackBuilder } from './packs/pack-writer.js';
-import type { RepositoryParts } from './parts.js';
+import type { RepositoryDependencies } from './dependencies.js';
 import { currentGenerations } from './retention.js';
 
 export class Expiry {
@@ -22,7 +22,7 @@ export class Expiry {
   #failure: OperatingError | undefined;
 
   constructor(
-    private readonly store: RepositoryParts,
+    private readonly store: RepositoryDependencies,
     private readonly isThorough: boolean,
     private readonly marksMax = limits.MARKS_MAX,
   ) {}

@@ -3,13 +3,13 @@ import { Buffer } from 'node:buffer';
 import type { FileRange, MissingFile } from '../../../engine/namespace/api/missing-files.js';
 import type { Tree } from './log.js';
 import type { Extent } from './packs/pack-format.js';
-import type { RepositoryParts } from './parts.js';
+import type { RepositoryDependencies } from './dependencies.js';
 import * as rows from './rows.js';
 import { ROW, rowKey } from './rows.js';
 
 /** Returns undefined unless the point has all bytes of the range. @throws OperatingError EBADMSG if its tree is damaged */
 export async function readFileRange(
-  { trees, packs }: RepositoryParts,
+  { trees, packs }: RepositoryDependencies,
   { root, top }: Tree,
   file: MissingFile,
 ): Promise<FileRange | undefined> {

@@ -26,7 +26,7 @@ import { isComplete } from './marks.js';
 import type { Objects } from './packs/objects.js';
 import { runPrefix } from './packs/pack-format.js';
 import { PackWriter, Pending } from './packs/pack-writer.js';
-import { pointOf, type RepositoryParts } from './parts.js';
+import { pointOf, type RepositoryDependencies } from './dependencies.js';
 import { retainPoint } from './retention.js';
 import * as rows from './rows.js';
 import { ACCOUNTS, type Piece, ROW, rowKey } from './rows.js';
@@ -52,7 +52,7 @@ async function bytesUnder(objects: Objects, prefix: string): Promise<number> {
 
 const identityOf = ({ source, base, target }: Transfer): unknown => [source, base?.id, target.id];
 
-export async function beginIncoming(store: RepositoryParts, transfer: Transfer, options: IncomingOptions): Promise<Incoming<Point>> {
+export async function beginIncoming(store: RepositoryDependencies, transfer: Transfer, options: IncomingOptions): Promise<Incoming<Point>> {
   const state = await store.log.load();
   const { head, last } = state;
   const points = [...state.points];
@@ -115,7 +115,7 @@ class StoreIncoming implements Incoming<Point> {
   #isOpen = true;
 
   constructor(
-    private readonly store: RepositoryParts,
+    private readonly store: RepositoryDependencies,
     private readonly begun: Begun,
     private readonly options: IncomingOptions,
   ) {

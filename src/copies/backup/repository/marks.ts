@@ -3,7 +3,7 @@ import { Buffer } from 'node:buffer';
 import { inParallel } from '../../../base/async/in-parallel.js';
 import { isErrno } from '../../../base/errors.js';
 import { MARKS_MAX, METADATA_COPIES, PACK_MARKS, REQUESTS_MAX, VISITED_MAX } from '../limits.js';
-import type { RepositoryParts } from './parts.js';
+import type { RepositoryDependencies } from './dependencies.js';
 import { addRange, type Extent, firstPackId, listPacks, type PackId, type Ranges, runOf } from './packs/pack-format.js';
 import { ACCOUNTS, decodePiece, idOf, kindOf, ROW } from './rows.js';
 import { extentOf, type NodeRef, type TreeNode } from './tree.js';
@@ -31,7 +31,7 @@ export class Marks {
   ) {}
 
   static async *passes(
-    store: RepositoryParts,
+    store: RepositoryDependencies,
     roots: readonly NodeRef[],
     options: MarkOptions = {},
   ): AsyncGenerator<Marks, void, undefined> {
@@ -57,7 +57,7 @@ export class Marks {
     return id >= this.from && (this.#to === undefined || id < this.#to);
   }
 
-  async #walk(store: RepositoryParts, refs: readonly NodeRef[], visited: Set<NodeRef>, options: MarkOptions): Promise<void> {
+  async #walk(store: RepositoryDependencies, refs: readonly NodeRef[], visited: Set<NodeRef>, options: MarkOptions): Promise<void> {
     const read = (ref: NodeRef): Promise<TreeNode | undefined> => store.trees.node(ref).catch(options.onFailure);
     const unknown = refs.filter((ref) => ref !== '' && !visited.has(ref) && runOf(extentOf(ref).pack) > (options.afterRun ?? -1));
     for (let at = 0; at < unknown.length; at += REQUESTS_MAX) {
@@ -103,7 +103,7 @@ this.#packs.set(extent.pack, ranges);
 }
 
 /** Whether a tree can be read, and all the packs that it needs exist. */
-export async function isComplete(store: RepositoryParts, root: NodeRef): Promise<boolean> {
+export async function isComplete(store: RepositoryDependencies, root: NodeRef): Promise<boolean> {
   try {
     for await (const marks of Marks.passes(store, [root])) {
       let found = 0;

@@ -18,7 +18,7 @@ import { Objects } from './packs/objects.js';
 import { ignoreDamage } from './packs/pack-reader.js';
 import { openOutgoing, readAccounts, readDefinitions } from './outgoing.js';
 import { changeKey, finishKeyChange, headerFor } from './own-header.js';
-import { pointOf, RepositoryParts } from './parts.js';
+import { pointOf, RepositoryDependencies } from './dependencies.js';
 import { Sealer } from './packs/sealer.js';
 
 type Connect = (options: RepositoryOptions) => Promise<VersionedClient>;
@@ -75,8 +75,8 @@ export function storeRisks(options: RepositoryOptions): Promise<readonly Risk[]>
   return withObjects(options, connectStore, (objects) => objects.risks());
 }
 
-const partsOf = (objects: Objects, { clock, random, parityPercent }: RepositoryOptions, key: RepositoryKey): RepositoryParts =>
-  new RepositoryParts(objects, new Sealer(key, random), clock, random, parityPercent);
+const partsOf = (objects: Objects, { clock, random, parityPercent }: RepositoryOptions, key: RepositoryKey): RepositoryDependencies =>
+  new RepositoryDependencies(objects, new Sealer(key, random), clock, random, parityPercent);
 
 /** Returns the slot of the key in force, or undefined if the repository is not encrypted. */
 export function readCurrentSlot(options: RepositoryOptions, key: RepositoryKey): Promise<KeySlot | undefined> {
@@ -99,7 +99,7 @@ export async function openRepository(options: RepositoryOptions, key: Repository
   const objects = await Objects.open(await connect(options), options);
   try {
     objects.outlastsOutages = true;
-    const newParts = (): RepositoryParts => partsOf(objects, options, key);
+    const newParts = (): RepositoryDependencies => partsOf(objects, options, key);
     return storeOf(newParts, await headerFor(newParts(), key), key);
   } catch (thrown) {
     objects.close();
@@ -107,7 +107,7 @@ export async function openRepository(options: RepositoryOptions, key: Repository
   }
 }
 
-function storeOf(newParts: () => RepositoryParts, header: RepositoryHeader, key: RepositoryKey): Repository {
+function storeOf(newParts: () => RepositoryDependencies, header: RepositoryHeader, key: RepositoryKey): Repository {
   const store = newParts();
   const { objects, log, rethrow } = store;
   const manifestOf = async ({ number, state }: Point): Promise<Manifest> => {

@@ -11,7 +11,7 @@ import { type Change, CHANGE_DATA_BYTES_MAX, type Position, Resumption, type Sha
 import { READ_BYTES, WINDOW_CHANGES, WINDOWS_AHEAD } from '../limits.js';
 import type { Manifest, Tree } from './log.js';
 import type { Found } from './packs/pack-reader.js';
-import type { RepositoryParts } from './parts.js';
+import type { RepositoryDependencies } from './dependencies.js';
 import { PointWalk, select, type Selection, type Step as WalkStep } from './point-walk.js';
 import { ACCOUNTS, decodePiece, type Piece, ROW, rowKey, slicePiece } from './rows.js';
 import { shareFrom, sharingSteps } from './shared-pieces.js';
@@ -39,14 +39,14 @@ function transferOf({ source, path, target }: Transfer, names: readonly string[]
   return { source, path: `${path.replace(/\/$/, '')}/${within.toString()}`.slice(0, 8192), target: { ...target, id } };
 }
 
-export async function openOutgoing(store: RepositoryParts, { transfer, tree }: Manifest, path: readonly string[]): Promise<Outgoing> {
+export async function openOutgoing(store: RepositoryDependencies, { transfer, tree }: Manifest, path: readonly string[]): Promise<Outgoing> {
   // Without its root, nothing of a point is left.
   await store.trees.node(tree.root);
   const isEstimated = path.length === 0 && tree.nodes >= ESTIMATED_NODES_MIN && tree.bytes / tree.nodes < READ_BYTES;
   return new StoreOutgoing(store, await select(store, tree, path), transferOf(transfer, path), isEstimated ? tree : undefined);
 }
 
-export async function readAccounts(store: RepositoryParts, { tree, hasAccounts }: Manifest): Promise<Buffer | undefined> {
+export async function readAccounts(store: RepositoryDependencies, { tree, hasAccounts }: Manifest): Promise<Buffer | undefined> {
   if (!hasAccounts) return undefined;
   const pieces: Buffer[] = [];
   for await (const [key, value] of store.trees.rows(tree.root, rowKey(ACCOUNTS, ROW.content), rowKey(ACCOUNTS, ROW.content + 1))) {
@@ -56,7 +56,7 @@ export async function readAccounts(store: RepositoryParts, { tree, hasAccounts }
   return Buffer.concat(pieces);
 }
 
-export async function readDefinitions(store: RepositoryParts, { tree }: Manifest): Promise<Buffer | undefined> {
+export async function readDefinitions(store: RepositoryDependencies, { tree }: Manifest): Promise<Buffer | undefined> {
   const pieces: Buffer[] = [];
   for await (const [, value] of store.trees.rows(tree.root, rowKey(ACCOUNTS, ROW.xattr), rowKey(ACCOUNTS, ROW.xattr + 1)))
     pieces.push(Buffer.from(value, 'latin1'));
@@ -68,7 +68,7 @@ class StoreOutgoing implements Outgoing {
   missing = NO_FILES;
 
   constructor(
-    private readonly store: RepositoryParts,
+    private readonly store: RepositoryDependencies,
     private readonly selection: Selection,
     readonly transfer: Transfer,
     private readonly totals: Pick<Tree, 'nodes' | 'bytes'> | undefined,

@@ -8,9 +8,9 @@ import { ignoreFailure } from '../../../base/errors.js';
 import { isDirectoryAddress } from '../../../data/disk/object/directory-address.js';
 import type { RepositoryHeader, RepositoryKey } from './api.js';
 import { currentHeader, FORMAT_VERSION, headerProblems, readHeader, removeEarlierHeaders, repairHeader, revisionOf } from './header.js';
-import type { RepositoryParts } from './parts.js';
+import type { RepositoryDependencies } from './dependencies.js';
 
-function headerWith({ sealer }: RepositoryParts, { store }: RepositoryKey, slots: RepositoryHeader['slots']): RepositoryHeader {
+function headerWith({ sealer }: RepositoryDependencies, { store }: RepositoryKey, slots: RepositoryHeader['slots']): RepositoryHeader {
   return { format: 'ostraka-backup', version: FORMAT_VERSION, id: store, keyCheck: sealer.keyCheck(slots), slots };
 }
 
@@ -18,7 +18,7 @@ function headerWith({ sealer }: RepositoryParts, { store }: RepositoryKey, slots
  * Returns the header in force. If the repository has lost it, but has points that the key opens, the pool's copy takes its place.
  * @throws OperatingError as `openRepository` does
  */
-export async function headerFor(store: RepositoryParts, key: RepositoryKey, needsSlot = true): Promise<RepositoryHeader> {
+export async function headerFor(store: RepositoryDependencies, key: RepositoryKey, needsSlot = true): Promise<RepositoryHeader> {
   const { objects, sealer, log } = store;
   const current = await currentHeader(objects, sealer);
   // A copy of the repository from before a change of the key must not bring the old key back unnoticed.
@@ -41,7 +41,7 @@ export async function headerFor(store: RepositoryParts, key: RepositoryKey, need
 }
 
 /** Deletes the headers of earlier keys, unless the change was interrupted before the pool recorded it. */
-export async function finishKeyChange({ objects }: RepositoryParts, key: RepositoryKey, header: RepositoryHeader): Promise<void> {
+export async function finishKeyChange({ objects }: RepositoryDependencies, key: RepositoryKey, header: RepositoryHeader): Promise<void> {
   if (header.slots.some(({ wrapped }) => wrapped === key.slot?.wrapped)) await removeEarlierHeaders(objects, header);
 }
 
@@ -50,7 +50,7 @@ export async function finishKeyChange({ objects }: RepositoryParts, key: Reposit
  * @throws OperatingError E2BIG if too many earlier keys cannot be deleted
  */
 export async function changeKey(
-  store: RepositoryParts,
+  store: RepositoryDependencies,
   key: RepositoryKey,
   slotKey: SlotKey,
   record: (key: RepositoryKey) => Promise<void>,

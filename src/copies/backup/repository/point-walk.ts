@@ -11,7 +11,7 @@ import type { NodeAttributes, NodeId, Place, StructureChange } from '../../../en
 import { IdSet } from '../../../base/data/id-set.js';
 import { ENTRIES_AT_ONCE, REQUESTS_MAX, TREE_NODE_BYTES } from '../limits.js';
 import type { Tree } from './log.js';
-import type { RepositoryParts } from './parts.js';
+import type { RepositoryDependencies } from './dependencies.js';
 import * as rows from './rows.js';
 import { type Link, type Piece, ROW, rowKey } from './rows.js';
 import { extentOf, type NodeRef, type Page } from './tree.js';
@@ -26,11 +26,11 @@ export interface Selection {
   readonly isPart?: boolean;
 }
 
-const ownRows = (store: RepositoryParts, root: NodeRef, id: NodeId, from = rowKey(id, ROW.attributes)): Promise<Page> =>
+const ownRows = (store: RepositoryDependencies, root: NodeRef, id: NodeId, from = rowKey(id, ROW.attributes)): Promise<Page> =>
   store.trees.page(root, from, rowKey(id, ROW.name), true);
 
 /** @throws OperatingError ENOENT or ENOTDIR */
-export async function select(store: RepositoryParts, { root, top }: Tree, path: readonly string[]): Promise<Selection> {
+export async function select(store: RepositoryDependencies, { root, top }: Tree, path: readonly string[]): Promise<Selection> {
   let selection: Selection = { root, top };
   for (const [depth, name] of path.entries()) {
     const shown = (names: number): string => JSON.stringify(Buffer.from(path.slice(0, names).join('/'), 'latin1').toString());
@@ -80,7 +80,7 @@ export class PointWalk {
   #above: readonly string[] = [];
 
   constructor(
-    private readonly store: RepositoryParts,
+    private readonly store: RepositoryDependencies,
     private readonly selection: Selection,
   ) {}
 

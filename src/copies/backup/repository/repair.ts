@@ -9,7 +9,7 @@ import { REPAIR_PIECES_MAX, UPLOADS_MAX } from '../limits.js';
 import type { Marks } from './marks.js';
 import { addRange, coversAll, eachRange, type Extent, type PackId, type Ranges, readsOf, subtract } from './packs/pack-format.js';
 import { PackBuilder } from './packs/pack-writer.js';
-import type { RepositoryParts } from './parts.js';
+import type { RepositoryDependencies } from './dependencies.js';
 import { decodePiece, idOf, kindOf, ROW } from './rows.js';
 import type { NodeRef } from './tree.js';
 
@@ -46,7 +46,7 @@ export interface RepairOptions {
 
 export class Repair {
   constructor(
-    private readonly store: RepositoryParts,
+    private readonly store: RepositoryDependencies,
     private readonly options: RepairOptions,
   ) {}
 

@@ -7,12 +7,12 @@ import { headerObjects } from './header.js';
 import { REQUESTS_MAX, RETENTION_MARGIN, RETENTION_SLACK } from '../limits.js';
 import { Marks } from './marks.js';
 import { coversAll, type ListedPack, listPacks, type PackObject, runPrefix } from './packs/pack-format.js';
-import type { RepositoryParts } from './parts.js';
+import type { RepositoryDependencies } from './dependencies.js';
 import type { NodeRef } from './tree.js';
 
 /** Returns the newest generations that are authentic and hold the needed ranges, oldest first. If there are too few, it returns all. */
 export async function currentGenerations(
-  { packs }: RepositoryParts,
+  { packs }: RepositoryDependencies,
   { id, generations }: ListedPack,
   marks: Marks,
 ): Promise<readonly PackObject[]> {
@@ -26,7 +26,7 @@ export async function currentGenerations(
  * Returns until when all that a tree needs is retained, or 0 if the bucket retains nothing.
  * @param knownSeconds until when the packs of runs before `run` are retained
  */
-export async function retainPoint(store: RepositoryParts, root: NodeRef, run: number, knownSeconds: number): Promise<number> {
+export async function retainPoint(store: RepositoryDependencies, root: NodeRef, run: number, knownSeconds: number): Promise<number> {
   const { objects } = store;
   const { retention } = objects.protection;
   if (retention === undefined) return 0;

@@ -240,7 +240,7 @@ const token = lastToken;
 const token = lastToken;
     const fetching = this.#io.fetch(k, m, shardBytes, packed.table, packed.prefixes, offset, out, token, direct);
     const ended = hedging?.(() => {
-      this.#io.hurry(token);
+      this.#io.hedge(token);
     });
     return fetching.then((statuses) => {
       ended?.();

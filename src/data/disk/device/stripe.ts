@@ -47,9 +47,9 @@ export interface ShardFailure {
 
 /**
  * Controls how long a fetch waits for slow disks. The fetch calls it at the start, and calls the returned function at the end. Each call of
- * `hurry` makes the fetch skip the records that have not answered yet, if k others remain. Skipped records are reported with ETIME.
+ * `hedge` makes the fetch skip the records that have not answered yet, if k others remain. Skipped records are reported with ETIME.
  */
-export type Hedging = (hurry: () => void) => () => void;
+export type Hedging = (hedge: () => void) => () => void;
 
 /** The result of `remake`. */
 export interface Remade {

@@ -115,7 +115,7 @@ const end = Math.ceil((offset + out.length) / layout.chunkBytes);
       (record) => record !== undefined,
     );
     if (records.length < location.k) return false;
-    const hedging: Hedging = (hurry) => this.options.clock.after(STORE_TIMEOUT_MS_MIN, hurry);
+    const hedging: Hedging = (hedge) => this.options.clock.after(STORE_TIMEOUT_MS_MIN, hedge);
     const failures = await this.#stripeIo.fetch(geometryOf(location), records, offset, out, hedging).catch(async (thrown: unknown) => {
       // The error does not say whether the records are gone or the stores are out of reach.
       await allSettled(records.map((record) => this.#probe(record)));

@@ -95,7 +95,7 @@ export class SlowDisks {
     let overdueMs = 0;
     const timed = {
       hedged: false,
-      hedging: (hurry: () => void): (() => void) => {
+      hedging: (hedge: () => void): (() => void) => {
         let cancel: Cancel = () => undefined;
         const wait = (): void => {
           cancel = clock.after(this.hedgeDelayMs, () => {
@@ -105,7 +105,7 @@ export class SlowDisks {
               if (!timed.hedged && this.#hedges >= 1) this.#hedges--;
               else if (!timed.hedged) overdueMs = waitedMs;
               timed.hedged = true;
-              hurry();
+              hedge();
             }
             wait();
           });

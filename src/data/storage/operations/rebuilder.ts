@@ -26,7 +26,7 @@ import type { Decoder } from './decoder.js';
 import { disagreement } from './unverified-parity.js';
 import type { WriteResult, Writer } from './writer.js';
 
-export interface RebuilderParts {
+export interface RebuilderDependencies {
   readonly pool: Pool;
   readonly reader: Reader;
   readonly decoder: Decoder;
@@ -45,15 +45,15 @@ interface Progress {
 }
 
 export class Rebuilder {
-  readonly #parts: RebuilderParts;
+  readonly #dependencies: RebuilderDependencies;
 
-  constructor(parts: RebuilderParts) {
-    this.#parts = parts;
+  constructor(dependencies: RebuilderDependencies) {
+    this.#dependencies = dependencies;
   }
 
   /** See `Storage.rebuild`. */
   async rebuild(location: Location, shards: readonly number[], options: RebuildOptions = {}): Promise<StoredBlob> {
-    const { diskSet } = this.#parts.pool.options;
+    const { diskSet } = this.#dependencies.pool.options;
     const there = (shard: number): boolean => diskSet.disk(placeOf(location, shard).disk) !== undefined;
     const lost = shards.filter((shard) => !there(shard));
     const progress: Progress = { before: location, now: location, unplaced: [], placed: 0, reason: undefined };
@@ -64,12 +64,12 @@ export class Rebuilder {
       const bad: number[] = [];
       for (const shard of shards) {
         if (!there(shard) || lost.includes(shard)) continue;
-        if (altered.includes(shard)) await this.#parts.damaged.setAside(recordOf(location, shard));
+        if (altered.includes(shard)) await this.#dependencies.damaged.setAside(recordOf(location, shard));
         if (altered.includes(shard) || !(await this.#copy(progress, shard, options))) bad.push(shard);
       }
       if (bad.length > 0) await this.#remake(progress, bad, options);
     } catch (error) {
-      await this.#parts.freeing.discard(replacedShards(progress.now, location));
+      await this.#dependencies.freeing.discard(replacedShards(progress.now, location));
       throw error;
     }
     const { now, unplaced, placed, reason } = progress;
@@ -81,10 +81,10 @@ export class Rebuilder {
 
   /** Returns the altered shards of a blob, and reports those that this rebuild does not replace. */
   async #altered(location: Location, shards: readonly number[]): Promise<number[]> {
-    const altered = await this.#parts.decoder.alteredShards(location);
+    const altered = await this.#dependencies.decoder.alteredShards(location);
     // A copy would pass for a repair, and the blob would count as healthy again.
     if (altered === undefined) throw new Undecodable(location.blob, 'too many of its shards are altered or offline');
-    this.#parts.reader.reportWrong(
+    this.#dependencies.reader.reportWrong(
       location,
       altered.filter((shard) => !shards.includes(shard)),
     );
@@ -93,7 +93,7 @@ export class Rebuilder {
 
   /** Writes shards from stored bytes that have been decoded. The shards being replaced are read only if the others are not enough. */
   async #storeDecoded(location: Location, shards: readonly number[], records: readonly ShardRecord[]): Promise<readonly ShardFailure[]> {
-    const { pool, decoder } = this.#parts;
+    const { pool, decoder } = this.#dependencies;
     const store = (stored: Uint8Array): Promise<ShardFailure[]> => pool.options.stripeIo.store(geometryOf(location), stored, records);
     try {
       return await decoder.withStored(without(location, shards), store);
@@ -106,7 +106,7 @@ export class Rebuilder {
 
   /** Makes shards of the others. */
   async #remake(progress: Progress, shards: readonly number[], { avoid, targets, freesSpace }: RebuildOptions): Promise<void> {
-    const { reader, writer } = this.#parts;
+    const { reader, writer } = this.#dependencies;
     const from = progress.now.digests ? progress.now : await this.#compared(progress, shards);
     const fill = (records: readonly ShardRecord[]): Promise<readonly ShardFailure[]> =>
       isEncrypted(from) ? this.#storeDecoded(from, shards, records) : reader.remake(from, shards, records);
@@ -122,7 +122,7 @@ export class Rebuilder {
    * one would agree with it, and the two would outvote the right ones later. The blob keeps the digests only if no shard was absent from the comparison.
    */
   async #compared(progress: Progress, replaced: readonly number[]): Promise<Location> {
-    const { reader } = this.#parts;
+    const { reader } = this.#dependencies;
     const location = progress.now;
     const verdict = await reader.compareParity(location, replaced);
     if (verdict.kind === 'inconsistent' || (verdict.kind === 'unreadable' && location.inconsistent)) throw disagreement(location.blob);
@@ -137,7 +137,7 @@ export class Rebuilder {
 
   /** Copies one shard from its place. False: it is not good there. Where no other disk takes it, it stays. */
   async #copy(progress: Progress, shard: number, { avoid, targets, freesSpace }: RebuildOptions): Promise<boolean> {
-    const { reader, writer, damaged } = this.#parts;
+    const { reader, writer, damaged } = this.#dependencies;
     const from = progress.now;
     let bad: ErrnoName | undefined;
     const fill = async (records: readonly ShardRecord[]): Promise<readonly ShardFailure[]> => {
@@ -172,7 +172,7 @@ export class Rebuilder {
   /** A shard that found no new place keeps its old one, because its disk may return, unless another shard is on that disk now. */
   #keepPlaces(now: Location, before: Location, unplaced: readonly number[]): Location {
     const used = new Set(now.shards.map(({ disk }) => disk));
-    const keeps = (disk: DiskNumber): boolean => !used.has(disk) && !this.#parts.pool.failed(disk);
+    const keeps = (disk: DiskNumber): boolean => !used.has(disk) && !this.#dependencies.pool.failed(disk);
     const shards = now.shards.map((place, shard) => {
       const old = before.shards[shard] ?? MISSING;
       return unplaced.includes(shard) && keeps(old.disk) ? old : place;

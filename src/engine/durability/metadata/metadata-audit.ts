@@ -2,7 +2,7 @@
  * Verifies and repairs everything that a pool keeps besides shards: superblocks and lineage records, the voters' replicas and logs, the working replica, and
  * index backups. Scrub and check run all of it. The replicas are also verified once after each start, because a start does not read them.
  */
-import type { ServiceParts } from '../jobs/parts.js';
+import type { ServiceDependencies } from '../jobs/dependencies.js';
 import type { Supervisor } from '../../../base/tasks/supervisor.js';
 import type { Disk } from '../../../data/disk/device/disk.js';
 import type { DiskSet } from '../../../data/disk/disk-set.js';
@@ -24,7 +24,7 @@ const AFTER_START_MS = 5000;
 /** No step of an audit takes longer. Any further time between two pauses was spent waiting or repairing, and is not paced. */
 const STEP_MS_MAX = 50;
 
-export interface MetadataAuditOptions extends Pick<ServiceParts, 'usage' | 'clock' | 'log'> {
+export interface MetadataAuditOptions extends Pick<ServiceDependencies, 'usage' | 'clock' | 'log'> {
   readonly quorum: Pick<QuorumLog, 'audit'>;
   readonly working: Pick<ReadableReplica, 'discard' | 'isVerified'>;
   readonly diskSet: Pick<DiskSet, 'members'>;

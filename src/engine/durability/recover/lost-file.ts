@@ -3,7 +3,7 @@
  * that may return are online, too few shards are intact on them, and a read fails.
  */
 import { Buffer } from 'node:buffer';
-import type { ServiceParts } from '../jobs/parts.js';
+import type { ServiceDependencies } from '../jobs/dependencies.js';
 import type { Location } from '../../../base/data/location.js';
 import { isErrno, OperatingError, refuse } from '../../../base/errors.js';
 import { FRAME_BYTES, KiB } from '../../../base/limits.js';
@@ -37,7 +37,7 @@ export interface FileId {
   readonly snapshot?: number | undefined;
 }
 
-export interface LostFileOptions extends Pick<ServiceParts, 'index' | 'storage' | 'diskSet' | 'clock'> {
+export interface LostFileOptions extends Pick<ServiceDependencies, 'index' | 'storage' | 'diskSet' | 'clock'> {
   readonly namespace: Pick<PoolNamespace, 'metadataStore' | 'pins' | 'loans'>;
 }
 

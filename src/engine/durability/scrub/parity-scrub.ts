@@ -1,5 +1,5 @@
 /** The part of a scrub that compares parity with data. It reads only blobs without digests, and most of them gain digests, so it reads each of them once. */
-import type { ServiceParts } from '../jobs/parts.js';
+import type { ServiceDependencies } from '../jobs/dependencies.js';
 import type { BlobId } from '../../../base/data/ids.js';
 import { plural } from '../../../base/plural.js';
 import type { PoolNamespace } from '../../filesystem/pool-namespace.js';
@@ -13,7 +13,7 @@ import { surveyBlobs } from '../survey/survey.js';
 /** A scrub's result is kept in the index, so it names only this many files. `check` names all of them. */
 const NAMED_FILES_MAX = 16;
 
-export interface ParityScrubOptions extends Pick<ServiceParts, 'storage' | 'usage' | 'clock' | 'log'> {
+export interface ParityScrubOptions extends Pick<ServiceDependencies, 'storage' | 'usage' | 'clock' | 'log'> {
   readonly namespace: Pick<PoolNamespace, 'metadataStore'>;
   /** Records a bad or missing shard as endangered and schedules a heal. Resolves when the shard is recorded. */
   readonly repair: (blob: BlobId, shard: number) => Promise<void>;

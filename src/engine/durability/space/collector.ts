@@ -10,7 +10,7 @@
  * While a recovery is undecided, a blob from before it is not freed, because a newer index may still use it (I14). The same holds
  * until the other partitions of a cluster have stated what they borrow.
  */
-import type { ServiceParts } from '../jobs/parts.js';
+import type { ServiceDependencies } from '../jobs/dependencies.js';
 import { must } from '../../../base/assert.js';
 import { asOperatingError, type OperatingError } from '../../../base/errors.js';
 import { EPOCH_MAX, makeBlobId } from '../../../base/data/ids.js';
@@ -33,7 +33,7 @@ import { COLLECT_FOUND_MAX, COLLECT_FREES_MAX, COLLECT_RETRY_MS_MAX, COLLECT_RET
 import { undecidedEpoch } from './older-index.js';
 import { unverifiedLoansEpoch } from '../../../metadata/index/schema/pool-rows.js';
 
-export interface CollectorOptions extends Pick<ServiceParts, 'storage' | 'clock' | 'log'> {
+export interface CollectorOptions extends Pick<ServiceDependencies, 'storage' | 'clock' | 'log'> {
   readonly namespace: Pick<PoolNamespace, 'metadataStore' | 'pins' | 'tasks'>;
   /** Defaults to COLLECT_WAITING_MAX. */
   readonly waitingMax?: number;

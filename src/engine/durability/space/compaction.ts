@@ -15,7 +15,7 @@
  *
  * Where holes cannot be punched, it also takes fuller segments while their disk is short of room, and for a write that waits (I18).
  */
-import type { ServiceParts } from '../jobs/parts.js';
+import type { ServiceDependencies } from '../jobs/dependencies.js';
 import { Mutex } from '../../../base/async/mutex.js';
 import { asOperatingError, crashOnBug, isErrno } from '../../../base/errors.js';
 import type { DiskNumber } from '../../../base/data/ids.js';
@@ -30,7 +30,7 @@ import { plural } from '../../../base/plural.js';
 import { COMPACT_BYTES_MAX, COMPACT_INTERVAL_MS, COMPACT_SURVEYS_MAX, HEAL_SHARE, SMALL_SEGMENTS_MAX } from '../limits.js';
 import type { Disks } from '../survey/survey.js';
 
-export interface CompactorOptions extends RebuilderOptions, Pick<ServiceParts, 'usage' | 'clock' | 'log'> {
+export interface CompactorOptions extends RebuilderOptions, Pick<ServiceDependencies, 'usage' | 'clock' | 'log'> {
   readonly disks: Disks;
 }
 

@@ -8,7 +8,7 @@ import { integer, type Infer } from '../../../base/data/schemas.js';
 import { ignoreFailure, refuse } from '../../../base/errors.js';
 import { formatBytes } from '../../../base/values/size.js';
 import { isUndecided } from '../../../metadata/index/schema/pool-rows.js';
-import type { DedupRun, DedupTotals } from '../../rewriting/dedup/parts.js';
+import type { DedupRun, DedupTotals } from '../../rewriting/dedup/dependencies.js';
 import type { PoolNamespace } from '../../filesystem/pool-namespace.js';
 import type { DamageReport, Storage } from '../../../data/storage/api/storage.js';
 import { JOB_PRIORITIES, JobUnfinished, type JobContext, type JobKind, type JobOptions } from '../jobs/job.js';

@@ -10,7 +10,7 @@
  * The search fails closed: any error of the index stops it, and a record whose rows are damaged stays. The daemon runs it after a start,
  * and it first makes the index durable.
  */
-import type { ServiceParts } from '../jobs/parts.js';
+import type { ServiceDependencies } from '../jobs/dependencies.js';
 import type { Location } from '../../../base/data/location.js';
 import type { DiskSet } from '../../../data/disk/disk-set.js';
 import type { IndexStore } from '../../../metadata/index/api/index-store.js';
@@ -29,7 +29,7 @@ export interface StrandedReport {
   readonly freedBytes: number;
 }
 
-export interface StrandedOptions extends Pick<ServiceParts, 'index' | 'clock' | 'log'> {
+export interface StrandedOptions extends Pick<ServiceDependencies, 'index' | 'clock' | 'log'> {
   readonly storage: Pick<Storage, 'scan' | 'current' | 'inspect' | 'freeRecord' | 'freeMissed'>;
   readonly namespace: Pick<PoolNamespace, 'moved'>;
   readonly diskSet: Pick<DiskSet, 'disk'>;

@@ -10,7 +10,7 @@ import type { KeptState, ReceiveOptions } from '../../namespace/api/mirrors.js';
 import type { Snapshot } from '../../namespace/api/snapshots.js';
 import { DIRECTORY_DEPTH_MAX } from '../../namespace/limits.js';
 import type { MetadataStore } from '../../namespace/transactions/metadata-store.js';
-import type { ReceiverParts } from './receipts.js';
+import type { ReceiverDependencies } from './receipts.js';
 import { SavedTree } from './saved-tree.js';
 import { TreeDiff } from './tree-diff.js';
 import { keptStates, pathText } from './tree-states.js';
@@ -126,7 +126,7 @@ const { target } = transfer;
 
 /** @throws OperatingError ESTALE unless a directory is still as a snapshot has it */
 export async function checkUnchanged(
-  { metadataStore, clock }: ReceiverParts,
+  { metadataStore, clock }: ReceiverDependencies,
   shown: string,
   directory: Ino,
   base: Snapshot,

@@ -17,7 +17,7 @@ import { checkBucketName } from '../../objects/bucket-store.js';
 import { withVersioning } from '../../objects/versioning-rules.js';
 import { bucketAround, bucketWithin } from '../../namespace/tree/bucket-directories.js';
 import { type ApplyPlan, ApplyStep } from './apply-step.js';
-import { asReceiver, changeReceipt, inconsistent, type ReceiverParts, receivingAt } from './receipts.js';
+import { asReceiver, changeReceipt, inconsistent, type ReceiverDependencies, receivingAt } from './receipts.js';
 import { goneName, holdingName } from './mirror-links.js';
 import { Restoring } from './restoring.js';
 import type { SpooledRecord } from './spool.js';
@@ -35,15 +35,15 @@ export class Application {
   #restoring: Restoring | undefined;
 
   constructor(
-    private readonly parts: ReceiverParts,
+    private readonly dependencies: ReceiverDependencies,
     private readonly plan: ApplyPlan,
   ) {}
 
   /** The records that undo a restore are applied as they are. */
   async #loadRestoring(): Promise<void> {
-    const { parts, plan } = this;
-    const { restores, records } = receivingAt(parts.metadataStore, plan.directory).receipt;
-    if (restores !== undefined && plan.origin === undefined) this.#restoring ??= new Restoring(parts, plan, await loadPlan(parts, records));
+    const { dependencies, plan } = this;
+    const { restores, records } = receivingAt(dependencies.metadataStore, plan.directory).receipt;
+    if (restores !== undefined && plan.origin === undefined) this.#restoring ??= new Restoring(dependencies, plan, await loadPlan(dependencies, records));
   }
 
   async apply(records: readonly SpooledRecord[]): Promise<void> {
@@ -70,27 +70,27 @@ export class Application {
   }
 
   async #step<T>(body: (step: ApplyStep) => Promise<T>): Promise<T> {
-    const { parts, plan } = this;
-    const { metadataStore, changes, space } = parts;
-    parts.checkRunning();
-    if (!space.indexHasRoom) await parts.writeBack.room();
+    const { dependencies, plan } = this;
+    const { metadataStore, changes, space } = dependencies;
+    dependencies.checkRunning();
+    if (!space.indexHasRoom) await dependencies.writeBack.room();
     const result = await changes.commit(async (change, now) => {
       asReceiver(change);
       // The spool was charged for the data, and still counts.
       change.quotas.enforced = false;
-      const step = new ApplyStep(parts, plan, change, now, must(receivingAt(metadataStore, plan.directory).receipt.cursor, 'a cursor'));
+      const step = new ApplyStep(dependencies, plan, change, now, must(receivingAt(metadataStore, plan.directory).receipt.cursor, 'a cursor'));
       const value = await body(step);
       changeReceipt(change, metadataStore, plan.directory, { cursor: step.cursor });
       return value;
     });
     this.#steps++;
-await (this.#steps % UNSETTLED_STEPS_MAX === 0 ? changes.settled() : parts.clock.yield());
+await (this.#steps % UNSETTLED_STEPS_MAX === 0 ? changes.settled() : dependencies.clock.yield());
     return result;
   }
 
   /** A bucket has transactions of its own, because the other records see only committed buckets. */
   async #bucket(id: NodeId, carried: CarriedBucket | undefined, bytes: number): Promise<void> {
-    const { buckets, metadataStore } = this.parts;
+    const { buckets, metadataStore } = this.dependencies;
     const directory = await this.#step(async (step) => (await step.links.directory(await step.inoOf(id))).ino);
     const present = metadataStore.buckets.get(directory);
     // A plain copy leaves a bucket that its directory already is.
@@ -128,7 +128,7 @@ await (this.#steps % UNSETTLED_STEPS_MAX === 0 ? changes.settled() : parts.clock
 
   /** Ends the buckets whose directories the changes have removed. A new bucket may need the name of one, or lie around it. */
   async #endRemovedBuckets(): Promise<void> {
-    const { metadataStore, clock } = this.parts;
+    const { metadataStore, clock } = this.dependencies;
     const holding = receivingAt(metadataStore, this.plan.directory).receipt.cursor?.holding ?? 0;
     for (const [at, bucket] of holding === 0 ? [] : [...metadataStore.buckets.values()].entries()) {
       if ((await metadataStore.dirent(holding, goneName(bucket.directory))) !== undefined) await this.#endBucket(bucket);
@@ -137,8 +137,8 @@ await (this.#steps % UNSETTLED_STEPS_MAX === 0 ? changes.settled() : parts.clock
   }
 
   async #checkNewBucket({ change }: ApplyStep, directory: Ino, name: string): Promise<void> {
-    const { buckets } = this.parts.metadataStore;
-    if (this.parts.buckets.get(name) !== undefined) refuse('EEXIST', `the bucket "${name}" exists`);
+    const { buckets } = this.dependencies.metadataStore;
+    if (this.dependencies.buckets.get(name) !== undefined) refuse('EEXIST', `the bucket "${name}" exists`);
     if (buckets.size >= BUCKETS_MAX) refuse('E2BIG', `the stream has too many buckets; a pool has at most ${BUCKETS_MAX}`);
     const other = (await bucketAround(change, buckets, directory)) ?? (await bucketWithin(change, buckets, directory));
     if (other !== undefined)
@@ -165,7 +165,7 @@ await (this.#steps % UNSETTLED_STEPS_MAX === 0 ? changes.settled() : parts.clock
   }
 
   async #endBucket(bucket: Bucket | undefined, more?: (step: ApplyStep) => Promise<void>): Promise<void> {
-    const { buckets, changes } = this.parts;
+    const { buckets, changes } = this.dependencies;
     await this.#step(async (step) => {
       if (bucket !== undefined) {
         await this.#checkNoVersions(step, bucket);
@@ -181,7 +181,7 @@ await (this.#steps % UNSETTLED_STEPS_MAX === 0 ? changes.settled() : parts.clock
 
   /** Follows the last record. It destroys what is left in the holding directory, and then that. */
   async sweep(): Promise<void> {
-    const { metadataStore } = this.parts;
+    const { metadataStore } = this.dependencies;
     await this.#loadRestoring();
     const restoring = this.#restoring;
     if (restoring !== undefined) await this.#step((step) => restoring.endNode(step));
@@ -197,7 +197,7 @@ await (this.#steps % UNSETTLED_STEPS_MAX === 0 ? changes.settled() : parts.clock
     const { change, links } = step;
     const entries = (await change.scan(orderRange(links.holding, 0, CHANGE_STEP_ROWS))).map(({ value }) => decodeOrder(value));
     for (const { ino } of entries) {
-      const bucket = this.parts.metadataStore.buckets.get(ino);
+      const bucket = this.dependencies.metadataStore.buckets.get(ino);
       if (bucket !== undefined || change.entryBytes > STEP_BYTES) return bucket;
       const row = await links.row(ino);
       if (isDirectory(row.mode) && row.size > 0) inconsistent('it removes a directory that is not empty');

@@ -27,7 +27,7 @@ import type { MetadataTransaction } from '../../namespace/transactions/metadata-
 import { checkXattr } from '../../namespace/tree/xattrs.js';
 import type { IdSet } from '../../../base/data/id-set.js';
 import { withAttributes } from './node-attributes.js';
-import { inconsistent, type ReceiverParts } from './receipts.js';
+import { inconsistent, type ReceiverDependencies } from './receipts.js';
 import { type LocalPlace, MirrorLinks } from './mirror-links.js';
 import { checkLockKept, type KeptLocks } from './mirror-locks.js';
 import { inodeAt } from './saved-tree.js';
@@ -62,14 +62,14 @@ export class ApplyStep {
   #spooled: Extents = { extents: [], end: 0 };
 
   constructor(
-    private readonly parts: ReceiverParts,
+    private readonly dependencies: ReceiverDependencies,
     private readonly plan: ApplyPlan,
     readonly change: MetadataTransaction,
     private readonly now: Time,
     cursor: ApplyCursor,
   ) {
     this.#cursor = { ...cursor };
-    this.links = new MirrorLinks(parts, change, plan.directory, cursor.holding);
+    this.links = new MirrorLinks(dependencies, change, plan.directory, cursor.holding);
   }
 
   get cursor(): ApplyCursor {
@@ -131,7 +131,7 @@ export class ApplyStep {
     const local = await this.#local(place);
     const ino = (await links.occupant(local)) ?? inconsistent('it removes a name that does not exist');
     if (ino === 0 && local.kind === 'version') {
-      const bucket = this.parts.metadataStore.buckets.get(local.bucket);
+      const bucket = this.dependencies.metadataStore.buckets.get(local.bucket);
       if (bucket !== undefined) this.change.reports?.markerRemoved({ ...local, bucket });
       return deleteVersion(this.change, { ...local, ino, deleted: undefined });
     }
@@ -143,7 +143,7 @@ export class ApplyStep {
 
   /** Writes the row `left` of an inode that has lost a link, or destroys the inode if that was its last. */
   async drop(row: InodeRow, left: InodeRow, locks = this.plan.locks): Promise<void> {
-    const { activeInodes } = this.parts;
+    const { activeInodes } = this.dependencies;
     if (!isDirectory(row.mode) && left.links > 0) return this.change.putInode(left);
     checkLockKept(locks, row, undefined, this.change.clockWatch.trustedMs);
     await (isDirectory(row.mode) ? activeInodes.remove(this.change, left) : activeInodes.unlinked(this.change, left));
@@ -198,7 +198,7 @@ export class ApplyStep {
     this.change.putInode(changed);
     Object.assign(this.#cursor, { node: row.ino, offset: row.size });
     if ((row.flags & INODE_HAS_XATTRS) === 0) return;
-    this.parts.xattrs.changedBy(this.change, row.ino);
+    this.dependencies.xattrs.changedBy(this.change, row.ino);
     for await (const rows of pages(this.change, xattrRange(row.ino)))
       for (const { value } of rows) this.#cursor.xattrBytes += value.length + XATTR_ROW_BYTES;
   }
@@ -208,7 +208,7 @@ export class ApplyStep {
     const row = await this.links.row(this.#cursor.node || inconsistent('an extended attribute belongs to no file'));
     checkXattr(name);
     if (value !== undefined && isAcl(name)) decodeAcl(value);
-    this.parts.xattrs.changedBy(change, row.ino);
+    this.dependencies.xattrs.changedBy(change, row.ino);
     if (value !== undefined) {
       // The sum also counts the values that are being replaced. The way back to a snapshot must not be refused.
       this.#cursor.xattrBytes += value.length + XATTR_ROW_BYTES;
@@ -249,7 +249,7 @@ cursor.within = found.end < end ? found.end - record.offset : 0;
   /** The extents of a lost range are shared like any others. */
   async #shared({ node, from, offset, bytes, inBase }: ShareChange, start: number): Promise<Extents> {
     const { plan, change } = this;
-    const state = inBase === undefined ? new SavedState(change, Infinity, this.parts.clock) : plan.base;
+    const state = inBase === undefined ? new SavedState(change, Infinity, this.dependencies.clock) : plan.base;
     const row =
       inBase === undefined
         ? await change.inode(node === SPOOL_NODE ? plan.data : ((await this.#bound(node, 'now')) ?? 0))
@@ -269,7 +269,7 @@ cursor.within = found.end < end ? found.end - record.offset : 0;
   }
 
   async #extentsFor(kind: Exclude<ContentRecord['kind'], 'share'>, start: number, end: number): Promise<Extents> {
-    const { plan, parts } = this;
+    const { plan, dependencies } = this;
     if (kind === 'lost') return { extents: [{ kind: 'blob', offset: start, bytes: end - start, blob: GIVEN_UP, blobOffset: 0 }], end };
     if (kind === 'keep') {
       const state = plan.origin ?? plan.base;
@@ -282,7 +282,7 @@ cursor.within = found.end < end ? found.end - record.offset : 0;
     if (from >= this.#spooled.end) {
       const spool = await spoolRow(this.change, plan.data);
       if (from >= spool.size) refuse('EIO', 'the received data ends early');
-      this.#spooled = await new SavedState(parts.metadataStore.index, Infinity, parts.clock).extents(spool, {
+      this.#spooled = await new SavedState(dependencies.metadataStore.index, Infinity, dependencies.clock).extents(spool, {
         start: from,
         end: spool.size,
       });
@@ -296,9 +296,9 @@ cursor.within = found.end < end ? found.end - record.offset : 0;
   #append(row: InodeRow, extents: readonly Extent[]): void {
     const { change } = this;
     const bytes = extents.reduce((sum, extent) => sum + extent.bytes, 0);
-    const { savedBytes } = this.parts.snapshots;
+    const { savedBytes } = this.dependencies.snapshots;
     if (this.plan.origin === undefined && change.counters.usedBytes + savedBytes + bytes > COUNTED_BYTES_MAX)
       refuse('EFBIG', 'the files of the stream are larger than a pool can count');
-    change.putInode(withExtents(change, row, extents, this.parts.packer));
+    change.putInode(withExtents(change, row, extents, this.dependencies.packer));
   }
 }

@@ -4,17 +4,17 @@ import { changedInode } from '../../../metadata/index/schema/inode-row.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import { nameOf } from '../../namespace/transactions/entry-names.js';
 import { grown } from '../../namespace/tree/directories.js';
-import { asReceiver, putMirror, type ReceiverParts, receivingAt } from './receipts.js';
+import { asReceiver, putMirror, type ReceiverDependencies, receivingAt } from './receipts.js';
 import { dropPlan } from './stored-plan.js';
 
 /** A directory that holds no state becomes an ordinary one again. It is removed if it was made for the transfer. */
-export async function discardReceipt(parts: ReceiverParts, directory: Ino, promotes: boolean): Promise<void> {
-  const { metadataStore, activeInodes } = parts;
+export async function discardReceipt(dependencies: ReceiverDependencies, directory: Ino, promotes: boolean): Promise<void> {
+  const { metadataStore, activeInodes } = dependencies;
   const { receipt, ...row } = receivingAt(metadataStore, directory);
   // The snapshot would keep the space of a copy that is deleted again.
-  const snapshot = promotes && receipt.restores === 'copy' ? parts.snapshots.all().find(({ id }) => id === row.holds?.snapshot) : undefined;
-  if (snapshot?.heldUntilSeconds === 0) await parts.snapshots.delete(snapshot.name, true);
-  await dropPlan(parts, receipt.records);
+  const snapshot = promotes && receipt.restores === 'copy' ? dependencies.snapshots.all().find(({ id }) => id === row.holds?.snapshot) : undefined;
+  if (snapshot?.heldUntilSeconds === 0) await dependencies.snapshots.delete(snapshot.name, true);
+  await dropPlan(dependencies, receipt.records);
   await metadataStore.cleanUp(async (change) => {
     asReceiver(change);
     change.quotas.enforced = false;
@@ -24,10 +24,10 @@ export async function discardReceipt(parts: ReceiverParts, directory: Ino, promo
     }
     putMirror(change, metadataStore, directory, promotes || row.holds === undefined ? undefined : row);
   });
-  if (row.holds === undefined && receipt.madeDirectory === true) await removeIfEmpty(parts, directory).catch(ignoreFailure);
+  if (row.holds === undefined && receipt.madeDirectory === true) await removeIfEmpty(dependencies, directory).catch(ignoreFailure);
 }
 
-function removeIfEmpty({ changes, activeInodes, metadataStore }: ReceiverParts, directory: Ino): Promise<void> {
+function removeIfEmpty({ changes, activeInodes, metadataStore }: ReceiverDependencies, directory: Ino): Promise<void> {
   return changes.run(async (change, now) => {
     const row = await change.inode(directory);
     if (row?.size !== 0 || row.links === 0 || metadataStore.buckets.has(directory) || change.quotas.isSet(directory)) return;

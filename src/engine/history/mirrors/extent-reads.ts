@@ -17,7 +17,7 @@ import type { Span } from '../../namespace/content/saved-ranges.js';
 import type { SavedState } from '../snapshots/saved-state.js';
 import type { MetadataStore } from '../../namespace/transactions/metadata-store.js';
 
-export interface ReadParts {
+export interface ReadDependencies {
   readonly metadataStore: MetadataStore;
   readonly storage: Pick<Storage, 'read' | 'isReadable'>;
   readonly pins: Pins;
@@ -44,7 +44,7 @@ export class ExtentReads {
   readonly #blobs = new Map<BlobId, { readonly location: Location | undefined; readonly ranges: BlobRange[] }>();
 
   constructor(
-    private readonly parts: ReadParts,
+    private readonly dependencies: ReadDependencies,
     private readonly allocate = (bytes: number): Buffer => Buffer.allocUnsafeSlow(bytes),
   ) {}
 
@@ -55,8 +55,8 @@ export class ExtentReads {
     if (blob === GIVEN_UP) return { extent, result: new OperatingError('EIO', 'the data was given up') };
     let known = this.#blobs.get(blob);
     if (known === undefined) {
-      this.#blobs.set(blob, (known = { location: await this.parts.metadataStore.locations.find(blob), ranges: [] }));
-      this.parts.pins.pin(blob);
+      this.#blobs.set(blob, (known = { location: await this.dependencies.metadataStore.locations.find(blob), ranges: [] }));
+      this.dependencies.pins.pin(blob);
     }
     const read = { extent };
     known.ranges.push({ read, start: blobOffset, end: blobOffset + bytes });
@@ -65,7 +65,7 @@ export class ExtentReads {
 
   /** Must be called once. It reports failures only in the results. */
   async run(): Promise<void> {
-    const { pins } = this.parts;
+    const { pins } = this.dependencies;
     const reads = [...this.#blobs].map(([blob, { location, ranges }]) =>
       this.#readBlob(blob, location, ranges).finally(() => pins.unpin(blob)),
     );
@@ -79,7 +79,7 @@ export class ExtentReads {
       let end = start;
       for (let range = ranges[next]; range !== undefined && range.start <= end + FRAME_BYTES; range = ranges[++next])
         end = Math.max(end, range.end);
-      const data = await this.parts.readSlots
+      const data = await this.dependencies.readSlots
         .run(() => this.#read(blob, location, start, end))
         .catch((error: unknown) => asOperatingError(error));
       for (const range of ranges.slice(first, next))
@@ -92,20 +92,20 @@ export class ExtentReads {
 
   /** @param pinned the location at the time of the pin; it serves if a rewrite has dropped the blob's row since */
   async #read(blob: BlobId, pinned: Location | undefined, start: number, end: number): Promise<Buffer> {
-    const location = (await this.parts.metadataStore.locations.find(blob)) ?? pinned;
+    const location = (await this.dependencies.metadataStore.locations.find(blob)) ?? pinned;
     if (location === undefined) throw new OperatingError('EIO', `the index has no location of blob ${blob}`);
     const data = this.allocate(end - start);
-    await this.parts.metadataStore.locations.read(this.parts.storage, location, start, data);
+    await this.dependencies.metadataStore.locations.read(this.dependencies.storage, location, start, data);
     return data;
   }
 }
 
 /** Returns the bytes of the extents in a range of a file, without its holes. */
-export async function readExtents(parts: ReadParts, state: SavedState, file: ContentId, { start, end }: Span): Promise<Buffer> {
-  const reads = new ExtentReads(parts);
+export async function readExtents(dependencies: ReadDependencies, state: SavedState, file: ContentId, { start, end }: Span): Promise<Buffer> {
+  const reads = new ExtentReads(dependencies);
   const pieces: ExtentRead[] = [];
   try {
-    await parts.metadataStore.exclusively(async () => {
+    await dependencies.metadataStore.exclusively(async () => {
       for (let at = start; at < end;) {
         const found = await state.extents(file, { start: at, end });
         for (const extent of found.extents) pieces.push(await reads.add(extent));

@@ -2,10 +2,10 @@
 import { LIFECYCLE_SETTING, withHeldLifecycle } from '../../namespace/api/lifecycle.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import { ancestry } from './admission.js';
-import { asReceiver, type ReceiverParts } from './receipts.js';
+import { asReceiver, type ReceiverDependencies } from './receipts.js';
 
 /** Returns the names of the buckets, which lie in the mirror or around it. */
-export async function holdLifecycles({ metadataStore, buckets, changes, clock }: ReceiverParts, mirror: Ino): Promise<string[]> {
+export async function holdLifecycles({ metadataStore, buckets, changes, clock }: ReceiverDependencies, mirror: Ino): Promise<string[]> {
   const above = await ancestry(metadataStore, mirror);
   const names: string[] = [];
   for (const { name, directory } of buckets.all().filter(({ settings }) => settings.has(LIFECYCLE_SETTING))) {

@@ -15,7 +15,7 @@ import { nameOf } from '../../namespace/transactions/entry-names.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 import { bucketAround, bucketWithin } from '../../namespace/tree/bucket-directories.js';
 import { moveToQuota } from '../../namespace/tree/quota-moves.js';
-import { inconsistent, type ReceiverParts, receivingAt } from './receipts.js';
+import { inconsistent, type ReceiverDependencies, receivingAt } from './receipts.js';
 
 /** A sender may raise the counter to half of the ids that a stream can carry. The pool's own backups can then still be restored. */
 const RAISED_COUNTER_MAX = 2 ** 36;
@@ -26,7 +26,7 @@ export type LocalPlace = NamePlace | VersionPlace;
 export class MirrorLinks {
   /** @param holding the holding directory, or 0 until one is needed */
   constructor(
-    private readonly parts: Pick<ReceiverParts, 'metadataStore'>,
+    private readonly dependencies: Pick<ReceiverDependencies, 'metadataStore'>,
     private readonly change: MetadataTransaction,
     private readonly top: Ino,
     public holding: Ino,
@@ -87,7 +87,7 @@ const isDir = isDirectory(row.mode);
   }
 
   putVersion(place: VersionPlace, ino: Ino, deleted: Time | undefined): void {
-    if (this.parts.metadataStore.buckets.get(place.bucket)?.versioning === undefined)
+    if (this.dependencies.metadataStore.buckets.get(place.bucket)?.versioning === undefined)
       inconsistent('a version is in no bucket with versioning');
     this.reserveVersion(place.order);
     putVersion(this.change, { ...place, ino, deleted });
@@ -97,7 +97,7 @@ const isDir = isDirectory(row.mode);
   reserveVersion(id: number): void {
     const { change } = this;
     if (id < change.counters.nextIno) return;
-    if (id > RAISED_COUNTER_MAX && !receivingAt(this.parts.metadataStore, this.top).receipt.promotes)
+    if (id > RAISED_COUNTER_MAX && !receivingAt(this.dependencies.metadataStore, this.top).receipt.promotes)
       refuse('ERANGE', `the stream has the version id ${id}, which would use up the ids of this pool`);
     change.counters = { ...change.counters, nextIno: id + 1 };
   }
@@ -122,7 +122,7 @@ grown.nextCookie = cookie + 1;
 
   async #checkMove(row: InodeRow, to: InodeRow): Promise<void> {
     const { change } = this;
-    const { buckets } = this.parts.metadataStore;
+    const { buckets } = this.dependencies.metadataStore;
     for (let at = to, depth = 0; at.ino !== this.top; at = await this.directory(at.parent))
       if (at.ino === row.ino || ++depth > DIRECTORY_DEPTH_MAX) inconsistent('it moves a directory into itself');
     if (buckets.size > 0 && (await bucketAround(change, buckets, to.ino)) && (await bucketWithin(change, buckets, row.ino)))

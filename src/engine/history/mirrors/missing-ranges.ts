@@ -8,7 +8,7 @@ import type { Ino } from '../../namespace/api/namespace.js';
 import type { NamePlace, VersionPlace } from '../../namespace/api/tree-changes.js';
 import { knownLostBlobs } from '../../namespace/content/known-losses.js';
 import type { Span } from '../../namespace/content/saved-ranges.js';
-import { readExtents, type ReadParts } from './extent-reads.js';
+import { readExtents, type ReadDependencies } from './extent-reads.js';
 import { inodeAt, type SavedTree } from './saved-tree.js';
 
 export async function missingAt(tree: SavedTree, place: NamePlace | VersionPlace, range: Span): Promise<MissingFile> {
@@ -27,8 +27,8 @@ export async function rangesByInode(tree: SavedTree, { files }: MissingFiles): P
 }
 
 /** Lists each name of the files whose data was given up, or is known to be lost. It reads only blobs that are known to be damaged. */
-export async function knownMissingIn(parts: ReadParts & { readonly clock: Pick<Clock, 'yield'> }, tree: SavedTree): Promise<MissingFiles> {
-  const { metadataStore, storage, clock } = parts;
+export async function knownMissingIn(dependencies: ReadDependencies & { readonly clock: Pick<Clock, 'yield'> }, tree: SavedTree): Promise<MissingFiles> {
+  const { metadataStore, storage, clock } = dependencies;
   const missing = new MissingList();
   const lost = await knownLostBlobs({ index: metadataStore.index, storage }, clock);
   if (metadataStore.features.has('lost-data')) lost.add(GIVEN_UP);
@@ -40,7 +40,7 @@ export async function knownMissingIn(parts: ReadParts & { readonly clock: Pick<C
       for (const { offset, bytes } of extents.filter((extent) => extent.kind === 'blob' && lost.has(extent.blob))) {
         const range = { start: offset, end: offset + bytes };
         // The extent may lie in a part of its blob that is left.
-        if (!(await readExtents(parts, tree.state, row, range).catch(ignoreFailure))) missing.add(await missingAt(tree, place, range));
+        if (!(await readExtents(dependencies, tree.state, row, range).catch(ignoreFailure))) missing.add(await missingAt(tree, place, range));
       }
       start = end;
     }

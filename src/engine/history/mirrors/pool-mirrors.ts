@@ -18,13 +18,13 @@ import { discardReceipt } from './discarding.js';
 import { knownMissingIn } from './missing-ranges.js';
 import { holdLifecycles } from './held-lifecycles.js';
 import { Publication } from './publication.js';
-import { asReceiver, putMirror, type ReceiverParts } from './receipts.js';
+import { asReceiver, putMirror, type ReceiverDependencies } from './receipts.js';
 import { Receiver } from './receiver.js';
 import { SavedTree } from './saved-tree.js';
 import { Sender } from './sender.js';
 import { keptStates, pathText, rowAt } from './tree-states.js';
 
-export type PoolMirrorsOptions = Omit<ReceiverParts, 'readSlots' | 'checkRunning' | 'isInUse'> & {
+export type PoolMirrorsOptions = Omit<ReceiverDependencies, 'readSlots' | 'checkRunning' | 'isInUse'> & {
   readonly tasks: Supervisor;
   readonly stopped: () => boolean;
   /** @throws OperatingError EROFS */
@@ -34,7 +34,7 @@ export type PoolMirrorsOptions = Omit<ReceiverParts, 'readSlots' | 'checkRunning
 const isUnfinished = ({ receipt }: MirrorRow): boolean => receipt !== undefined && receipt.phase !== 'staging';
 
 export class PoolMirrors implements api.MirrorStore {
-  readonly #parts: PoolMirrorsOptions & ReceiverParts;
+  readonly #dependencies: PoolMirrorsOptions & ReceiverDependencies;
   /** It is held during a publication. The receivers bound the waiters, and the requests for a snapshot get EAGAIN beyond its limit. */
   readonly #publishing = new Mutex(1024);
   /** One entry for each receiver or command that uses a directory. A directory that is still to be made is 0. */
@@ -58,22 +58,22 @@ export class PoolMirrors implements api.MirrorStore {
     };
     const isInUse = (directory: Ino): boolean => [...this.#users].some((user) => user.directory === directory);
     options.metadataStore.mirrors.onAbandoned = () => this.#discarding.run();
-    this.#parts = { ...options, readSlots: new Semaphore(SEND_READS_MAX), checkRunning, isInUse };
+    this.#dependencies = { ...options, readSlots: new Semaphore(SEND_READS_MAX), checkRunning, isInUse };
     options.snapshots.afterMirrorChange = () => this.#publishing.enqueue(() => this.#finishOthers());
   }
 
   outgoing(options: api.SendOptions): Promise<api.PoolOutgoing> {
-    return Sender.open(this.#parts, options);
+    return Sender.open(this.#dependencies, options);
   }
 
   async knownMissing(path: readonly string[], snapshot = { id: Infinity, full: true }): Promise<MissingFiles> {
-    const { metadataStore, clock } = this.#parts;
+    const { metadataStore, clock } = this.#dependencies;
     const top = (await rowAt(metadataStore, path)) ?? refuse('ENOENT', `${pathText(path)} does not exist`);
-    return knownMissingIn(this.#parts, await SavedTree.open(metadataStore.index, clock, snapshot, top.ino));
+    return knownMissingIn(this.#dependencies, await SavedTree.open(metadataStore.index, clock, snapshot, top.ino));
   }
 
   async incoming(options: api.ReceiveOptions): Promise<api.Incoming<api.Received>> {
-    const { metadataStore } = this.#parts;
+    const { metadataStore } = this.#dependencies;
     const user = this.#use((await rowAt(metadataStore, options.path))?.ino ?? 0, options.path);
     const host = {
       publish: (publication: Publication, begin: () => Promise<void>) => this.#publish(publication, begin),
@@ -81,7 +81,7 @@ export class PoolMirrors implements api.MirrorStore {
     };
     try {
       await this.#finishAt(user.directory);
-      const receiver = await Receiver.open(this.#parts, options, await metadataStore.inode(user.directory), host);
+      const receiver = await Receiver.open(this.#dependencies, options, await metadataStore.inode(user.directory), host);
       user.directory = receiver.directory;
       return receiver;
     } catch (error) {
@@ -91,7 +91,7 @@ export class PoolMirrors implements api.MirrorStore {
   }
 
   #use(directory: Ino, path: readonly string[]): { directory: Ino } {
-    const { checkWritable, checkRunning, metadataStore } = this.#parts;
+    const { checkWritable, checkRunning, metadataStore } = this.#dependencies;
     checkWritable();
     checkRunning();
     // A directory that has just been made may belong to a receiver that has not learnt its number yet.
@@ -107,7 +107,7 @@ export class PoolMirrors implements api.MirrorStore {
   #publish(publication: Publication, begin: () => Promise<void>): Promise<void> {
     const published = this.#publishing.enqueue(async () => {
       await this.#finishOthers();
-      this.#parts.checkRunning();
+      this.#dependencies.checkRunning();
       await begin().catch(async (error: unknown) => {
         // The commit may have succeeded without becoming durable.
         this.#applying.wake(APPLY_RETRY_MS);
@@ -115,7 +115,7 @@ export class PoolMirrors implements api.MirrorStore {
       });
       await this.#run(publication);
     });
-    this.#parts.tasks.track(published);
+    this.#dependencies.tasks.track(published);
     return published;
   }
 
@@ -134,30 +134,30 @@ export class PoolMirrors implements api.MirrorStore {
 
   /** Completes the publications that a failure or an earlier daemon has left. The caller holds `#publishing`. */
   async #finishOthers(): Promise<void> {
-    const { metadataStore, checkRunning } = this.#parts;
+    const { metadataStore, checkRunning } = this.#dependencies;
     for (const { directory } of metadataStore.mirrors.all().filter(isUnfinished)) {
       checkRunning();
-      await this.#run(new Publication(this.#parts, directory));
+      await this.#run(new Publication(this.#dependencies, directory));
     }
   }
 
   async #finishAt(directory: Ino): Promise<void> {
-    const row = this.#parts.metadataStore.mirrors.get(directory);
+    const row = this.#dependencies.metadataStore.mirrors.get(directory);
     if (row !== undefined && isUnfinished(row)) await this.#publishing.enqueue(() => this.#finishOthers());
   }
 
   resume(): void {
-    if (!this.#parts.stopped()) for (const task of [this.#discarding, this.#applying]) task.start();
+    if (!this.#dependencies.stopped()) for (const task of [this.#discarding, this.#applying]) task.start();
   }
 
   /** Frees what interrupted restores have received for directories that are gone. */
   async #discardAbandoned(): Promise<void> {
-    const { metadataStore, isInUse } = this.#parts;
+    const { metadataStore, isInUse } = this.#dependencies;
     const { interrupted } = metadataStore.mirrors;
     for (const directory of interrupted.keys()) {
       if (this.#discarding.stopped) return;
       const row = await metadataStore.exclusively(async () => metadataStore.inode(directory));
-      if ((row?.links ?? 0) === 0 && interrupted.has(directory) && !isInUse(directory)) await discardReceipt(this.#parts, directory, false);
+      if ((row?.links ?? 0) === 0 && interrupted.has(directory) && !isInUse(directory)) await discardReceipt(this.#dependencies, directory, false);
     }
   }
 
@@ -166,7 +166,7 @@ export class PoolMirrors implements api.MirrorStore {
   }
 
   async #described(row: MirrorRow): Promise<api.Mirror> {
-    const { metadataStore, clock } = this.#parts;
+    const { metadataStore, clock } = this.#dependencies;
     const paths = new StatePaths(new SavedState(metadataStore.index, Infinity, clock), clock);
     const name = row.directory === ROOT_INO ? undefined : await paths.directory(row.directory);
     return {
@@ -177,24 +177,24 @@ export class PoolMirrors implements api.MirrorStore {
   }
 
   all(): Promise<api.Mirror[]> {
-    return Promise.all(this.#parts.metadataStore.mirrors.allStored().map((row) => this.#described(row)));
+    return Promise.all(this.#dependencies.metadataStore.mirrors.allStored().map((row) => this.#described(row)));
   }
 
   async at(path: readonly string[]): Promise<api.Mirror | undefined> {
-    const { metadataStore } = this.#parts;
+    const { metadataStore } = this.#dependencies;
     const row = metadataStore.mirrors.stored((await rowAt(metadataStore, path))?.ino ?? 0);
     return row && this.#described(row);
   }
 
   async states(pool: Uuid, path: readonly string[]): Promise<api.KeptState[]> {
-    const { metadataStore } = this.#parts;
+    const { metadataStore } = this.#dependencies;
     const row = await rowAt(metadataStore, path);
     return row === undefined || !isDirectory(row.mode) ? [] : keptStates(metadataStore, pool, row.ino);
   }
 
   /** Runs a command on a mirror that no receiver uses. Returns false if the path is no mirror. */
   async #command(path: readonly string[], run: (directory: Ino) => Promise<boolean>): Promise<boolean> {
-    const { metadataStore, changes } = this.#parts;
+    const { metadataStore, changes } = this.#dependencies;
     const directory = (await rowAt(metadataStore, path))?.ino ?? refuse('ENOENT', `${pathText(path)} does not exist`);
     if (metadataStore.mirrors.stored(directory) === undefined) return false;
     const user = this.#use(directory, path);
@@ -209,12 +209,12 @@ export class PoolMirrors implements api.MirrorStore {
 
   async promote(path: readonly string[]): Promise<string[]> {
     let held: string[] = [];
-    const parts = this.#parts;
-    const { metadataStore, changes } = parts;
+    const dependencies = this.#dependencies;
+    const { metadataStore, changes } = dependencies;
     const wasMirror = await this.#command(path, async (directory) => {
       await this.#finishAt(directory);
-      if (metadataStore.mirrors.stored(directory)?.receipt !== undefined) await discardReceipt(parts, directory, false);
-      if (metadataStore.mirrors.get(directory) !== undefined) held = await holdLifecycles(parts, directory);
+      if (metadataStore.mirrors.stored(directory)?.receipt !== undefined) await discardReceipt(dependencies, directory, false);
+      if (metadataStore.mirrors.get(directory) !== undefined) held = await holdLifecycles(dependencies, directory);
       await changes.run(async (change) => {
         asReceiver(change);
         putMirror(change, metadataStore, directory, undefined);
@@ -226,13 +226,13 @@ export class PoolMirrors implements api.MirrorStore {
   }
 
   abort(path: readonly string[]): Promise<boolean> {
-    const parts = this.#parts;
+    const dependencies = this.#dependencies;
     return this.#command(path, (directory) =>
       this.#publishing.enqueue(async () => {
-        const phase = parts.metadataStore.mirrors.stored(directory)?.receipt?.phase;
-        const publication = new Publication(parts, directory);
+        const phase = dependencies.metadataStore.mirrors.stored(directory)?.receipt?.phase;
+        const publication = new Publication(dependencies, directory);
         if (phase === 'applying') await publication.reject(new OperatingError('ECANCELED', 'the operator has discarded the transfer'));
-        if (phase !== undefined) await (phase === 'staging' ? discardReceipt(parts, directory, false) : this.#run(publication));
+        if (phase !== undefined) await (phase === 'staging' ? discardReceipt(dependencies, directory, false) : this.#run(publication));
         return phase !== undefined;
       }),
     );

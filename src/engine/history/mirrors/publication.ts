@@ -20,7 +20,7 @@ import { SavedState } from '../snapshots/saved-state.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 import { Application } from './application.js';
 import { discardReceipt } from './discarding.js';
-import { asReceiver, changeReceipt, putMirror, type ReceiverParts, receivingAt } from './receipts.js';
+import { asReceiver, changeReceipt, putMirror, type ReceiverDependencies, receivingAt } from './receipts.js';
 import type { KeptLocks } from './mirror-locks.js';
 import { checkRetainedFiles } from './retained-files.js';
 import { SavedTree } from './saved-tree.js';
@@ -46,12 +46,12 @@ export class Publication {
   refusal: OperatingError | undefined;
 
   constructor(
-    private readonly parts: ReceiverParts,
+    private readonly dependencies: ReceiverDependencies,
     readonly directory: Ino,
   ) {}
 
   get #row(): MirrorRow & { readonly receipt: Receipt } {
-    return receivingAt(this.parts.metadataStore, this.directory);
+    return receivingAt(this.dependencies.metadataStore, this.directory);
   }
 
   /** Works until the receipt is gone. It can be called again after a failure. */
@@ -68,23 +68,23 @@ export class Publication {
 
   /** Makes the next `run` undo the changes. */
   async reject(error: OperatingError): Promise<void> {
-    await this.parts.metadataStore.cleanUp((change) => this.#change(change, { phase: 'undoing', refusal: error.message.slice(0, 4096) }));
+    await this.dependencies.metadataStore.cleanUp((change) => this.#change(change, { phase: 'undoing', refusal: error.message.slice(0, 4096) }));
     this.refusal = error;
   }
 
   #change(change: MetadataTransaction, changes: Partial<Receipt>): void {
     asReceiver(change);
-    changeReceipt(change, this.parts.metadataStore, this.directory, changes);
+    changeReceipt(change, this.dependencies.metadataStore, this.directory, changes);
   }
 
   #snapshot(id: number): Snapshot {
     return (
-      this.parts.snapshots.all().find((each) => each.id === id) ?? refuse('ESTALE', 'a snapshot that the transfer needs has been deleted')
+      this.dependencies.snapshots.all().find((each) => each.id === id) ?? refuse('ESTALE', 'a snapshot that the transfer needs has been deleted')
     );
   }
 
   #state({ id, full }: Snapshot): SavedState {
-    return new SavedState(this.parts.metadataStore.index, id, this.parts.clock, full);
+    return new SavedState(this.dependencies.metadataStore.index, id, this.dependencies.clock, full);
   }
 
   #note = (text: string): void => {
@@ -92,28 +92,28 @@ export class Publication {
   };
 
   async #apply(): Promise<void> {
-    const { parts, directory } = this;
-    if (this.#row.receipt.recovery !== parts.metadataStore.changesMin) refuse('ESTALE', 'the index was recovered during the transfer');
+    const { dependencies, directory } = this;
+    if (this.#row.receipt.recovery !== dependencies.metadataStore.changesMin) refuse('ESTALE', 'the index was recovered during the transfer');
     if (this.#row.receipt.cursor?.stage === 'clear') await this.#clear();
     const { transfer, data, records, before, work } = this.#row.receipt;
     const base = transfer.base && this.#state(this.#snapshot(work ?? before));
-    const file = await spoolRow(parts.metadataStore, records);
-    const sources = await sharedNodes(parts, file);
-    const application = new Application(parts, { directory, base, data, sources, locks: 'compliance', note: this.#note });
+    const file = await spoolRow(dependencies.metadataStore, records);
+    const sources = await sharedNodes(dependencies, file);
+    const application = new Application(dependencies, { directory, base, data, sources, locks: 'compliance', note: this.#note });
     for (let at; (at = must(this.#row.receipt.cursor, 'a cursor').record) < file.size;) {
       this.onProgress?.(at / file.size);
-      await application.apply(await readRecords(parts, file, at));
+      await application.apply(await readRecords(dependencies, file, at));
     }
     await application.sweep();
-    await checkRetainedFiles(parts, directory, this.#snapshot(before), this.#row.adopted ? 'all' : 'compliance');
-    if (directory === ROOT_INO && (await parts.metadataStore.dirent(directory, CONTROL_NAME)) !== undefined)
+    await checkRetainedFiles(dependencies, directory, this.#snapshot(before), this.#row.adopted ? 'all' : 'compliance');
+    if (directory === ROOT_INO && (await dependencies.metadataStore.dirent(directory, CONTROL_NAME)) !== undefined)
       this.#note(`The received /${CONTROL_NAME} hides the control directory, in which the mount shows the snapshots.`);
     await this.#flip();
   }
 
   /** Brings the live rows into the state from which the records begin. */
   async #clear(): Promise<void> {
-    const { metadataStore } = this.parts;
+    const { metadataStore } = this.dependencies;
     const { adopted, receipt } = this.#row;
     const locks = adopted ? 'others' : 'none';
     const cursor = newCursor('records');
@@ -131,12 +131,12 @@ export class Publication {
 
   /** Takes the live rows back to a snapshot, or empties the directory. After an interruption it starts again from what is there. */
   async #revert(to: Snapshot | undefined, locks: KeptLocks): Promise<void> {
-    const { parts, directory } = this;
-    const { metadataStore, clock } = parts;
+    const { dependencies, directory } = this;
+    const { metadataStore, clock } = dependencies;
     const { index, classes } = metadataStore;
     const before = await SavedTree.open(index, clock, await this.#takeWorkSnapshot(newCursor('clear')), directory);
     const after = to === undefined ? before : await SavedTree.open(index, clock, to, directory);
-    const application = new Application(parts, { directory, base: before.state, origin: after.state, data: 0, locks, note: this.#note });
+    const application = new Application(dependencies, { directory, base: before.state, origin: after.state, data: 0, locks, note: this.#note });
     const records: SpooledRecord[] = [];
     const add = (record: ChangeRecord): Promise<void> | undefined => {
       const bytes = 'attributes' in record ? record.attributes.parts.length : 0;
@@ -154,18 +154,18 @@ export class Publication {
   async #takeWorkSnapshot(cursor: ApplyCursor): Promise<Snapshot> {
     await this.#dropBindings();
     await this.#deleteSnapshot(this.#row.receipt.work);
-    return this.parts.snapshots.createForMirror('receiving', (change, { id }) => this.#change(change, { work: id, cursor }));
+    return this.dependencies.snapshots.createForMirror('receiving', (change, { id }) => this.#change(change, { work: id, cursor }));
   }
 
   /** A snapshot that the operator has put on hold stays. */
   async #deleteSnapshot(id: number | undefined): Promise<void> {
-    const snapshot = this.parts.snapshots.all().find((each) => each.id === id);
-    if (snapshot !== undefined && snapshot.heldUntilSeconds * 1000 <= this.parts.metadataStore.clockWatch.trustedMs)
-      await this.parts.snapshots.delete(snapshot.name, true);
+    const snapshot = this.dependencies.snapshots.all().find((each) => each.id === id);
+    if (snapshot !== undefined && snapshot.heldUntilSeconds * 1000 <= this.dependencies.metadataStore.clockWatch.trustedMs)
+      await this.dependencies.snapshots.delete(snapshot.name, true);
   }
 
   async #dropBindings(): Promise<void> {
-    const { metadataStore, clock, checkRunning } = this.parts;
+    const { metadataStore, clock, checkRunning } = this.dependencies;
     let range = tableRange(TABLES.binding, CHANGE_STEP_ROWS);
     for (let rows; (rows = await metadataStore.index.scan(range)).length > 0; await clock.yield()) {
       checkRunning();
@@ -176,12 +176,12 @@ export class Publication {
   }
 
   async #flip(): Promise<void> {
-    const { parts, directory } = this;
-    const { metadataStore, changes, clock } = parts;
+    const { dependencies, directory } = this;
+    const { metadataStore, changes, clock } = dependencies;
     await this.#dropBindings();
     await changes.settled();
     const { source, path, target: state } = this.#row.receipt.transfer;
-    this.published = await parts.snapshots.createForMirror(state.name, (change, { id }) => {
+    this.published = await dependencies.snapshots.createForMirror(state.name, (change, { id }) => {
       const row = this.#row;
       const holds = { source, path, state, receivedSeconds: clock.now().seconds, snapshot: id };
       asReceiver(change);
@@ -191,7 +191,7 @@ export class Publication {
   }
 
   async #undo(): Promise<void> {
-    const { metadataStore, changes } = this.parts;
+    const { metadataStore, changes } = this.dependencies;
     await this.#revert(this.#snapshot(this.#row.receipt.before), 'none');
     await this.#dropBindings();
     await changes.settled();
@@ -207,10 +207,10 @@ export class Publication {
 
   async #cleanUp(): Promise<void> {
     const { work, before, keepsBefore } = this.#row.receipt;
-    await this.parts.oldState.outdate(before);
+    await this.dependencies.oldState.outdate(before);
     await this.#deleteSnapshot(work);
     if (keepsBefore !== true) await this.#deleteSnapshot(before);
-    await discardReceipt(this.parts, this.directory, this.#row.receipt.promotes);
-    await this.parts.changes.settled().catch(ignoreFailure);
+    await discardReceipt(this.dependencies, this.directory, this.#row.receipt.promotes);
+    await this.dependencies.changes.settled().catch(ignoreFailure);
   }
 }

@@ -17,7 +17,7 @@ import {
 import type { Span } from '../../namespace/content/saved-ranges.js';
 import { SEND_AHEAD_BATCHES_MAX, SEND_AHEAD_BYTES_MAX } from '../limits.js';
 import { type Piece, piecesFrom, type SavedFile } from './content-pieces.js';
-import { type ExtentRead, ExtentReads, isUnreadable, readExtents, type ReadParts } from './extent-reads.js';
+import { type ExtentRead, ExtentReads, isUnreadable, readExtents, type ReadDependencies } from './extent-reads.js';
 import { IdSet } from '../../../base/data/id-set.js';
 import type { SharedExtents } from './shared-extents.js';
 import type { ChangeSink } from './tree-diff.js';
@@ -63,7 +63,7 @@ export class ReadAhead implements ChangeSink {
 
   /** @param onLost is told of each range that cannot be read */
   constructor(
-    private readonly parts: ReadParts,
+    private readonly dependencies: ReadDependencies,
     private readonly resumption: Resumption,
     private readonly mayReuse: boolean,
     private readonly onLost: (place: Link, range: Span) => Promise<void>,
@@ -101,7 +101,7 @@ export class ReadAhead implements ChangeSink {
   }
 
   async content(file: SavedFile, base: SavedFile | undefined, place: Link): Promise<void> {
-    const { metadataStore } = this.parts;
+    const { metadataStore } = this.dependencies;
     await this.sharing?.begin(file, base, this.resumption.contentOffset);
     for (let at = this.resumption.contentOffset; at < file.row.size; await this.#room())
       at = await metadataStore.exclusively(async () => {
@@ -142,7 +142,7 @@ export class ReadAhead implements ChangeSink {
   async #resolved({ own: { blob, file, place }, ...change }: Shared): Promise<ShareChange | Extract<Item, { kind: 'read' }>> {
     if (change.inBase !== undefined || !this.#damaged.has(blob)) return change;
     const { offset, bytes } = change;
-    const result = await readExtents(this.parts, file.state, file.row, { start: offset, end: offset + bytes }).catch((thrown: unknown) =>
+    const result = await readExtents(this.dependencies, file.state, file.row, { start: offset, end: offset + bytes }).catch((thrown: unknown) =>
       asOperatingError(thrown),
     );
     return { kind: 'read', read: { extent: { kind: 'blob', offset, bytes, blob, blobOffset: 0 }, result }, place };
@@ -156,7 +156,7 @@ export class ReadAhead implements ChangeSink {
       buffers.push(buffer);
       return buffer.subarray(0, bytes);
     };
-    return { items: [], reads: new ExtentReads(this.parts, allocate), buffers, bytes: 0 };
+    return { items: [], reads: new ExtentReads(this.dependencies, allocate), buffers, bytes: 0 };
   }
 
   #seal(): void {

@@ -20,9 +20,9 @@ import type { MetadataTransaction } from '../../namespace/transactions/metadata-
 import type { QuotaKeeper } from '../../namespace/tree/quota-keeper.js';
 import type { Xattrs } from '../../namespace/tree/xattrs.js';
 import type { WriteBack } from '../../namespace/write/write-back.js';
-import type { ReadParts } from './extent-reads.js';
+import type { ReadDependencies } from './extent-reads.js';
 
-export interface ReceiverParts extends ReadParts {
+export interface ReceiverDependencies extends ReadDependencies {
   readonly storage: Storage;
   readonly clock: Clock;
   readonly changes: ObjectChanges;

@@ -17,7 +17,7 @@ import { makeDirectory } from '../../namespace/tree/entries.js';
 import { type Admission, admit, checkPlace, checkUnchanged } from './admission.js';
 import { discardReceipt } from './discarding.js';
 import { newCursor, Publication } from './publication.js';
-import { asReceiver, changeReceipt, putMirror, type ReceiverParts, receivingAt } from './receipts.js';
+import { asReceiver, changeReceipt, putMirror, type ReceiverDependencies, receivingAt } from './receipts.js';
 import { newSpoolFile, readRecords, spoolRow, SpoolWriter } from './spool.js';
 import { storePlan } from './stored-plan.js';
 import { pathText, rowAt } from './tree-states.js';
@@ -47,7 +47,7 @@ function addedInodes(change: Change | ChangeRecord): number {
   return change.kind === 'unlink' && change.isGone ? -1 : 0;
 }
 
-function checkSnapshotRoom({ snapshots }: ReceiverParts): void {
+function checkSnapshotRoom({ snapshots }: ReceiverDependencies): void {
   if (snapshots.all().length >= SNAPSHOTS_MAX - SNAPSHOTS_FOR_OWN_USE)
     refuse('ENOSPC', `the pool has ${snapshots.all().length} snapshots, and receives no more`, 'Delete some snapshots.');
 }
@@ -55,23 +55,23 @@ function checkSnapshotRoom({ snapshots }: ReceiverParts): void {
 /** Returns the directory after it has made the missing ones on its path. */
 async function directoryFor(
   change: MetadataTransaction,
-  parts: ReceiverParts,
+  dependencies: ReceiverDependencies,
   path: readonly string[],
 ): Promise<{ top: InodeRow; isMade: boolean }> {
   let top = must(await change.inode(ROOT_INO), 'the root');
 let depth = 0;
   for (let entry; depth < path.length && (entry = await change.dirent(top.ino, path[depth] ?? '')) !== undefined; depth++)
     top = (await change.inode(entry.ino)) ?? refuse('EIO', `inode ${entry.ino} is missing`);
-  await checkPlace(parts.metadataStore, pathText(path), top, depth === path.length);
+  await checkPlace(dependencies.metadataStore, pathText(path), top, depth === path.length);
   for (const name of path.slice(depth)) {
     checkName(name);
-    top = await makeDirectory(change, { parent: top.ino, name }, top, parts.clock.now());
+    top = await makeDirectory(change, { parent: top.ino, name }, top, dependencies.clock.now());
   }
   return { top, isMade: depth < path.length };
 }
 
 /** Returns true if the directory has an interrupted transfer that the sender continues. @throws OperatingError ESTALE */
-function resumes({ metadataStore }: ReceiverParts, { transfer, from, path }: ReceiveOptions, receipt: Receipt | undefined): boolean {
+function resumes({ metadataStore }: ReceiverDependencies, { transfer, from, path }: ReceiveOptions, receipt: Receipt | undefined): boolean {
   const isSame = receipt?.transfer.target.id === transfer.target.id && receipt.transfer.base?.id === transfer.base?.id;
   // A recovered index may refer to a spool that was freed since (I14).
   const position =
@@ -83,7 +83,7 @@ function resumes({ metadataStore }: ReceiverParts, { transfer, from, path }: Rec
 }
 
 /** A commit may have succeeded without becoming durable, and no receiver then exists to make the directory writable again. */
-function interrupting({ metadataStore }: ReceiverParts, directory: () => Ino): (error: unknown) => never {
+function interrupting({ metadataStore }: ReceiverDependencies, directory: () => Ino): (error: unknown) => never {
   return (error) => {
     metadataStore.mirrors.interrupt(directory());
     throw error;
@@ -91,7 +91,7 @@ function interrupting({ metadataStore }: ReceiverParts, directory: () => Ino): (
 }
 
 /** The directory of an interrupted restore becomes read-only again, and may have changed until then. */
-async function reopenReceipt({ metadataStore, changes }: ReceiverParts, options: ReceiveOptions, directory: Ino): Promise<Ino> {
+async function reopenReceipt({ metadataStore, changes }: ReceiverDependencies, options: ReceiveOptions, directory: Ino): Promise<Ino> {
   const promotes = options.promote === true;
   if (promotes || metadataStore.mirrors.interrupted.has(directory))
     await changes.run(async (change) => {
@@ -108,42 +108,42 @@ const shown = pathText(options.path);
 /** Takes over what an interrupted restore of the same state has received, if its own directory has got other files since. */
 async function takeSpool(
   change: MetadataTransaction,
-  parts: ReceiverParts,
+  dependencies: ReceiverDependencies,
   options: ReceiveOptions,
   top: InodeRow,
 ): Promise<Pick<Receipt, 'records' | 'data' | 'position'> | undefined> {
   if (options.promote !== true || options.from !== 'any') return undefined;
   for (const { directory, receipt } of change.mirrors.interrupted.values()) {
-    if (receipt === undefined || !resumes(parts, options, receipt) || parts.isInUse(directory)) continue;
+    if (receipt === undefined || !resumes(dependencies, options, receipt) || dependencies.isInUse(directory)) continue;
     const { records, data, position } = receipt;
     const old = await change.inode(directory);
 const spool = await change.inode(data);
     if ((old?.size ?? 0) === 0 || spool === undefined || change.quotas.effective(spool.quota) !== change.quotas.effective(top.quota))
       continue;
-    putMirror(change, parts.metadataStore, directory, undefined);
+    putMirror(change, dependencies.metadataStore, directory, undefined);
     return { records, data, position };
   }
   return undefined;
 }
 
 /** Gives the directory a receipt, unless it continues the one that it has. */
-async function openReceipt(parts: ReceiverParts, options: ReceiveOptions, found: InodeRow | undefined): Promise<Ino> {
-  const { metadataStore, changes, writeBack } = parts;
+async function openReceipt(dependencies: ReceiverDependencies, options: ReceiveOptions, found: InodeRow | undefined): Promise<Ino> {
+  const { metadataStore, changes, writeBack } = dependencies;
   const old = found && metadataStore.mirrors.stored(found.ino)?.receipt;
-  if (resumes(parts, options, old) && found !== undefined)
-    return reopenReceipt(parts, options, found.ino).catch(interrupting(parts, () => found.ino));
-  if (found !== undefined && old !== undefined) await discardReceipt(parts, found.ino, false);
+  if (resumes(dependencies, options, old) && found !== undefined)
+    return reopenReceipt(dependencies, options, found.ino).catch(interrupting(dependencies, () => found.ino));
+  if (found !== undefined && old !== undefined) await discardReceipt(dependencies, found.ino, false);
   await writeBack.room();
   let directory = 0;
   await changes
     .first('replicas', async (change) => {
-      const { top, isMade } = await directoryFor(change, parts, options.path);
+      const { top, isMade } = await directoryFor(change, dependencies, options.path);
       const mirror = metadataStore.mirrors.stored(top.ino);
       if (mirror?.receipt !== undefined || (!isMade && top.ino !== found?.ino))
         refuse('EBUSY', `${pathText(options.path)} has just changed`);
       if (mirror === undefined && metadataStore.mirrors.allStored().length >= MIRRORS_MAX)
         refuse('ENOSPC', `a pool has at most ${MIRRORS_MAX} mirrors`);
-      const spool = (await takeSpool(change, parts, options, top)) ?? {
+      const spool = (await takeSpool(change, dependencies, options, top)) ?? {
         records: newSpoolFile(change, top),
         data: newSpoolFile(change, top),
         position: START,
@@ -154,7 +154,7 @@ async function openReceipt(parts: ReceiverParts, options: ReceiveOptions, found:
       putMirror(change, metadataStore, top.ino, { directory: top.ino, adopted, ...mirror, receipt });
       directory = top.ino;
     })
-    .catch(interrupting(parts, () => directory));
+    .catch(interrupting(dependencies, () => directory));
   return directory;
 }
 
@@ -168,28 +168,28 @@ export class Receiver implements Incoming<Received> {
   #restores: Receipt['restores'];
 
   private constructor(
-    private readonly parts: ReceiverParts,
+    private readonly dependencies: ReceiverDependencies,
     private readonly options: ReceiveOptions,
     readonly directory: Ino,
     private readonly host: ReceiverHost,
   ) {
-    this.#spool = new SpoolWriter(parts, directory);
+    this.#spool = new SpoolWriter(dependencies, directory);
     this.position = this.#spool.position;
   }
 
   /** @param found the directory, if it exists */
-  static async open(parts: ReceiverParts, options: ReceiveOptions, found: InodeRow | undefined, host: ReceiverHost): Promise<Receiver> {
-    const { metadataStore } = parts;
+  static async open(dependencies: ReceiverDependencies, options: ReceiveOptions, found: InodeRow | undefined, host: ReceiverHost): Promise<Receiver> {
+    const { metadataStore } = dependencies;
     const shown = pathText(options.path);
-    checkSnapshotRoom(parts);
+    checkSnapshotRoom(dependencies);
     if (found !== undefined) await metadataStore.exclusively(() => checkPlace(metadataStore, shown, found, true));
     const { base, discards } = await admit(metadataStore, options, found);
     // A mirror would refuse the writes that are still in memory.
     if (found !== undefined && found.size > 0 && metadataStore.mirrors.get(found.ino) === undefined)
-      await parts.snapshots.commitOpenFiles();
+      await dependencies.snapshots.commitOpenFiles();
     // The check is repeated at the end, but a refusal should not wait for the whole stream.
-    if (found !== undefined && base !== undefined && !discards) await checkUnchanged(parts, shown, found.ino, base);
-    const receiver = new Receiver(parts, options, await openReceipt(parts, options, found), host);
+    if (found !== undefined && base !== undefined && !discards) await checkUnchanged(dependencies, shown, found.ino, base);
+    const receiver = new Receiver(dependencies, options, await openReceipt(dependencies, options, found), host);
     await receiver.#countSpooled().catch(async (error: unknown) => {
       await receiver.close();
       throw error;
@@ -199,12 +199,12 @@ export class Receiver implements Incoming<Received> {
 
   /** A resumed transfer counts the inodes of its earlier attempts too, if a quota limits them. */
   async #countSpooled(): Promise<void> {
-    const { metadataStore, clock, checkRunning } = this.parts;
+    const { metadataStore, clock, checkRunning } = this.dependencies;
     const file = await spoolRow(metadataStore, receivingAt(metadataStore, this.directory).receipt.records);
     if (metadataStore.quotas.room(file.quota).inodes === Infinity) return;
     for (let at = 0; at < file.size; await clock.yield()) {
       checkRunning();
-      for (const { record, bytes } of await readRecords(this.parts, file, at)) {
+      for (const { record, bytes } of await readRecords(this.dependencies, file, at)) {
         this.#inodes += addedInodes(record);
         at += bytes;
       }
@@ -212,7 +212,7 @@ export class Receiver implements Incoming<Received> {
   }
 
   async #checkInodes(): Promise<void> {
-    const { metadataStore } = this.parts;
+    const { metadataStore } = this.dependencies;
     const { quota } = await spoolRow(metadataStore, receivingAt(metadataStore, this.directory).receipt.data);
     const refusal = metadataStore.quotas.refusal(quota, 0, this.#inodes);
     if (refusal !== undefined) throw refusal;
@@ -230,7 +230,7 @@ export class Receiver implements Incoming<Received> {
   }
 
   async #add(changes: readonly Change[]): Promise<void> {
-    const { metadataStore, checkRunning } = this.parts;
+    const { metadataStore, checkRunning } = this.dependencies;
     checkRunning();
     for (const change of changes) {
       for (const feature of featuresOf(change)) if (!metadataStore.features.has(feature)) await this.#gain(feature);
@@ -241,7 +241,7 @@ export class Receiver implements Incoming<Received> {
   }
 
   #gain(feature: OptionalFeature): Promise<void> {
-    return this.parts.changes.first(feature, async () => undefined);
+    return this.dependencies.changes.first(feature, async () => undefined);
   }
 
   async finish(onProgress?: (fraction: number) => void): Promise<Received> {
@@ -250,9 +250,9 @@ export class Receiver implements Incoming<Received> {
       .then(() => this.#checkInodes())
       .catch(this.#explain);
     const plan = await this.options.plan?.();
-    if (plan !== undefined) await storePlan(this.parts, receivingAt(this.parts.metadataStore, this.directory).receipt.records, plan);
+    if (plan !== undefined) await storePlan(this.dependencies, receivingAt(this.dependencies.metadataStore, this.directory).receipt.records, plan);
     this.#restores = plan && (plan.isCopy ? 'copy' : 'all');
-    const publication = Object.assign(new Publication(this.parts, this.directory), { onProgress });
+    const publication = Object.assign(new Publication(this.dependencies, this.directory), { onProgress });
     await this.host.publish(publication, () => this.#begin());
     if (publication.refusal !== undefined) throw publication.refusal;
     return { snapshot: must(publication.published, 'a transfer is published or refused'), notes: [...publication.notes] };
@@ -260,15 +260,15 @@ export class Receiver implements Incoming<Received> {
 
   /** Makes readers see a snapshot of the present state, so that the live rows may change. */
   async #begin(): Promise<void> {
-    const { parts, options, directory } = this;
-    const { metadataStore, snapshots, writeBack } = parts;
+    const { dependencies, options, directory } = this;
+    const { metadataStore, snapshots, writeBack } = dependencies;
     const { holds, adopted, receipt } = receivingAt(metadataStore, directory);
-    checkSnapshotRoom(parts);
+    checkSnapshotRoom(dependencies);
     await writeBack.room(ROW_BYTES_PER_RECORD_BYTE * (await spoolRow(metadataStore, receipt.records)).size);
     if (!metadataStore.features.has('s3')) await this.#gain('s3');
     const admission = await admit(metadataStore, options, await metadataStore.inode(directory));
     const { base, discards } = admission;
-    if (base !== undefined && !discards) await checkUnchanged(parts, pathText(options.path), directory, base);
+    if (base !== undefined && !discards) await checkUnchanged(dependencies, pathText(options.path), directory, base);
     const same = adopted ? (discards ? undefined : base?.id) : holds?.snapshot;
     const last = (): Snapshot | undefined => snapshots.all().find(({ id }) => id === same);
     if (last() === undefined)
@@ -276,7 +276,7 @@ export class Receiver implements Incoming<Received> {
         this.#start(change, admission, before, discards),
       );
     else
-      await parts.changes.run(async (change) =>
+      await dependencies.changes.run(async (change) =>
         this.#start(change, admission, last() ?? refuse('EBUSY', 'a snapshot has just been deleted'), true),
       );
   }
@@ -284,7 +284,7 @@ export class Receiver implements Incoming<Received> {
   #start(change: MetadataTransaction, { base, discards }: Admission, before: Snapshot, keepsBefore: boolean): void {
     const { transfer, promote = false } = this.options;
     asReceiver(change);
-    changeReceipt(change, this.parts.metadataStore, this.directory, {
+    changeReceipt(change, this.dependencies.metadataStore, this.directory, {
       phase: 'applying',
       before: before.id,
       keepsBefore,
@@ -298,12 +298,12 @@ export class Receiver implements Incoming<Received> {
   async close(): Promise<void> {
     if (this.#isClosed) return;
     this.#isClosed = true;
-    const { metadataStore, changes } = this.parts;
+    const { metadataStore, changes } = this.dependencies;
     await this.#spool.close();
     // A transfer that has brought nothing leaves nothing.
     const receipt = metadataStore.mirrors.get(this.directory)?.receipt;
     if (receipt?.phase === 'staging' && isSamePosition(receipt.position, START))
-      await discardReceipt(this.parts, this.directory, false).catch(ignoreFailure);
+      await discardReceipt(this.dependencies, this.directory, false).catch(ignoreFailure);
     metadataStore.mirrors.interrupt(this.directory);
     await changes.settled().catch(ignoreFailure);
     this.host.release();

@@ -20,7 +20,7 @@ import { accessText, madePrivate } from '../../namespace/tree/private-paths.js';
 import { restoreAccess } from '../../namespace/tree/restored-access.js';
 import type { ApplyPlan, ApplyStep } from './apply-step.js';
 import { holdLifecycles } from './held-lifecycles.js';
-import type { ReceiverParts } from './receipts.js';
+import type { ReceiverDependencies } from './receipts.js';
 import { holdingName } from './mirror-links.js';
 import { applySettings } from './tree-settings.js';
 
@@ -41,7 +41,7 @@ export class Restoring {
   #reduced = 0;
 
   constructor(
-    private readonly parts: ReceiverParts,
+    private readonly dependencies: ReceiverDependencies,
     private readonly applying: ApplyPlan,
     private readonly plan: RestorePlan,
   ) {
@@ -80,7 +80,7 @@ export class Restoring {
     const named = { kind: 'name', parent: place.bucket, name: holdingName(change.newIno()) } as const;
     await step.apply({ ...record, attributes, place: named });
     const row = await links.remove(await links.row(step.cursor.node), { ...named, parent: await step.inoOf(place.bucket) });
-    await links.hold(row, true, this.parts.clock.now());
+    await links.hold(row, true, this.dependencies.clock.now());
     return true;
   }
 
@@ -103,7 +103,7 @@ export class Restoring {
         { present, isExposed: false, isOriginal: true, keepsS3Acl: true },
       );
       ({ row } = made);
-      this.parts.xattrs.changedBy(change, node);
+      this.dependencies.xattrs.changedBy(change, node);
       for (const { reason } of made.reductions)
         {
 this.#reduced++;
@@ -115,7 +115,7 @@ this.applying.note(
 }
     }
     // A copy is new to the lifecycle rules of a bucket into which it is moved.
-    const now = this.parts.clock.now();
+    const now = this.dependencies.clock.now();
     change.putInode(isDirectory(row.mode) ? row : changedInode({ ...row, btime: now }, { ctime: now }));
     const opensTop = node === directory && (isExposed || (replaced !== undefined && replaced !== (await accessText(change, row))));
     // An original that was moved or replaced may be closed now, wherever it is.
@@ -128,7 +128,7 @@ const { keepers } = this.plan;
     const uid = keepers.includes(top.uid) ? top.uid : (keepers[0] ?? 0);
     if (uid === top.uid && (top.mode & 0o077) === 0) return;
     change.putInode(changedInode(await madePrivate(change, top), { uid }));
-    this.parts.xattrs.changedBy(change, top.ino);
+    this.dependencies.xattrs.changedBy(change, top.ino);
     const before = `It had the owner ${top.uid} and the mode ${(top.mode & 0o7777).toString(8)}.`;
     this.applying.note(
       `Only the user ${uid} can enter the restored directory, because others may have no access to the originals. ${before}`,
@@ -176,8 +176,8 @@ const { keepers } = this.plan;
 
   /** Follows the last record. It can be repeated. */
   async finish(): Promise<void> {
-    const { parts, applying, plan } = this;
-    for (const name of await holdLifecycles(parts, applying.directory)) applying.note(`The ${heldText(name)}.`);
-    if (plan.settings !== undefined) await applySettings(parts, applying, plan.settings);
+    const { dependencies, applying, plan } = this;
+    for (const name of await holdLifecycles(dependencies, applying.directory)) applying.note(`The ${heldText(name)}.`);
+    if (plan.settings !== undefined) await applySettings(dependencies, applying, plan.settings);
   }
 }

@@ -20,15 +20,15 @@ import { SavedState } from '../snapshots/saved-state.js';
 import type { SavedFile } from './content-pieces.js';
 import { readExtents } from './extent-reads.js';
 import { IdSet } from '../../../base/data/id-set.js';
-import type { ReceiverParts } from './receipts.js';
+import type { ReceiverDependencies } from './receipts.js';
 import { checkLockKept, isRetainedStrictly, type KeptLocks } from './mirror-locks.js';
 import { inodeAt, SavedTree } from './saved-tree.js';
 
 const COMPARED_BYTES = 2 * MiB;
 
 /** @throws LockError */
-export async function checkRetainedFiles(parts: ReceiverParts, directory: Ino, before: Snapshot, locks: KeptLocks): Promise<void> {
-  const { metadataStore, clock, checkRunning } = parts;
+export async function checkRetainedFiles(dependencies: ReceiverDependencies, directory: Ino, before: Snapshot, locks: KeptLocks): Promise<void> {
+  const { metadataStore, clock, checkRunning } = dependencies;
   if (!metadataStore.hasLocks) return;
   const old = await SavedTree.open(metadataStore.index, clock, before, directory);
   const live = new SavedState(metadataStore.index, Infinity, clock, true);
@@ -46,15 +46,15 @@ export async function checkRetainedFiles(parts: ReceiverParts, directory: Ino, b
     checkRunning();
     if (!replaced.has(ino)) return;
     const row = await old.row(ino);
-    const next = await successorOf(parts, live, directory, await old.pathOf(place), row.version);
-    const isSame = next !== undefined && (await isSameFile(parts, { state: old.state, row }, { state: live, row: next }));
+    const next = await successorOf(dependencies, live, directory, await old.pathOf(place), row.version);
+    const isSame = next !== undefined && (await isSameFile(dependencies, { state: old.state, row }, { state: live, row: next }));
     checkLockKept(locks, row, isSame ? next : undefined, metadataStore.clockWatch.trustedMs);
   });
 }
 
 /** A current version may have become an older one, and an older one the current one. */
 async function successorOf(
-  { metadataStore }: ReceiverParts,
+  { metadataStore }: ReceiverDependencies,
   live: SavedState,
   top: Ino,
   place: TreePath,
@@ -78,19 +78,19 @@ let depth = 0;
 }
 
 /** Bytes that the old file had lost may have come back. */
-async function isSameFile(parts: ReceiverParts, old: SavedFile, next: SavedFile): Promise<boolean> {
+async function isSameFile(dependencies: ReceiverDependencies, old: SavedFile, next: SavedFile): Promise<boolean> {
   const { mode, size, mtime, version } = old.row;
   if (fileType(mode) !== fileType(next.row.mode) || version !== next.row.version) return false;
   if (isDirectory(mode)) return true;
   if (!isRegular(mode) || size !== next.row.size || !sameTime(mtime, next.row.mtime)) return false;
-  for (let start = 0; start < size; await parts.clock.yield()) {
-    parts.checkRunning();
-    const a = await runAt(parts, old, start);
-const b = await runAt(parts, next, start);
+  for (let start = 0; start < size; await dependencies.clock.yield()) {
+    dependencies.checkRunning();
+    const a = await runAt(dependencies, old, start);
+const b = await runAt(dependencies, next, start);
     const isRead = a.kind !== 'lost' && (a.kind === 'data' || b.kind === 'data');
     const span = { start, end: Math.min(a.end, b.end, isRead ? start + COMPARED_BYTES : Infinity) };
     const bytesOf = async ({ state, row }: SavedFile, { kind }: Run): Promise<Buffer> =>
-      kind === 'data' ? readExtents(parts, state, row, span) : Buffer.alloc(span.end - span.start);
+      kind === 'data' ? readExtents(dependencies, state, row, span) : Buffer.alloc(span.end - span.start);
     if (a.kind !== 'lost' && b.kind === 'lost') return false;
     if (isRead && !(await bytesOf(old, a)).equals(await bytesOf(next, b))) return false;
     start = span.end;
@@ -104,7 +104,7 @@ interface Run {
 }
 
 /** Returns what a file has at an offset, and an offset up to which that continues. */
-async function runAt({ metadataStore }: ReceiverParts, { state, row }: SavedFile, start: number): Promise<Run> {
+async function runAt({ metadataStore }: ReceiverDependencies, { state, row }: SavedFile, start: number): Promise<Run> {
   const { extents, end } = await metadataStore.exclusively(() => state.extents(row, { start, end: row.size }));
   const [first] = extents;
   if (first?.offset !== start) return { kind: 'hole', end: first?.offset ?? end };

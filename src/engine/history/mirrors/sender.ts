@@ -14,7 +14,7 @@ import { SavedState } from '../snapshots/saved-state.js';
 import { checkLive } from '../snapshots/snapshot-tree.js';
 import { ancestry } from './admission.js';
 import { piecesFrom, type SavedFile } from './content-pieces.js';
-import { isUnreadable, readExtents, type ReadParts } from './extent-reads.js';
+import { isUnreadable, readExtents, type ReadDependencies } from './extent-reads.js';
 import { missingAt, rangesByInode } from './missing-ranges.js';
 import { ReadAhead } from './read-ahead.js';
 import { type Link, SavedTree } from './saved-tree.js';
@@ -22,7 +22,7 @@ import { SharedExtents } from './shared-extents.js';
 import { type ChangeSink, TreeDiff, TreeListing } from './tree-diff.js';
 import { pathText, rowAt, stateOf } from './tree-states.js';
 
-export interface SenderParts extends ReadParts {
+export interface SenderDependencies extends ReadDependencies {
   readonly clock: Pick<Clock, 'yield'>;
   readonly stopped: () => boolean;
 }
@@ -35,7 +35,7 @@ export class Sender implements PoolOutgoing {
 
   /** @param only the one file that is sent, if the path names a file */
   private constructor(
-    private readonly parts: SenderParts,
+    private readonly dependencies: SenderDependencies,
     private readonly options: SendOptions,
     readonly transfer: Transfer,
     private readonly top: number,
@@ -43,8 +43,8 @@ export class Sender implements PoolOutgoing {
     private readonly changeCount: number,
   ) {}
 
-  static async open(parts: SenderParts, options: SendOptions): Promise<Sender> {
-    const { metadataStore, clock } = parts;
+  static async open(dependencies: SenderDependencies, options: SendOptions): Promise<Sender> {
+    const { metadataStore, clock } = dependencies;
     const { pool, snapshot, since, path } = options;
     const { changeCount } = metadataStore;
     const shown = pathText(path);
@@ -55,15 +55,15 @@ const parent = await rowAt(state, path.slice(0, -1));
     if (row === undefined || parent === undefined) return refuse('ENOENT', `the snapshot "${snapshot.name}" has no ${shown}`);
     const place = { kind: 'name', parent: parent.ino, name: path.at(-1) ?? '' } as const;
     const only = isDirectory(row.mode) ? undefined : { place, ino: row.ino, type: fileType(row.mode) };
-    if (isPresent(snapshot)) await checkNoMixture(parts, only === undefined ? row.ino : parent.ino);
+    if (isPresent(snapshot)) await checkNoMixture(dependencies, only === undefined ? row.ino : parent.ino);
     if (since !== undefined) {
       if (only !== undefined) refuse('ENOTDIR', `${shown} is not a directory`, 'Only a directory can be sent incrementally.');
-      await checkBase(parts, options, since, row.ino);
+      await checkBase(dependencies, options, since, row.ino);
     }
     const base = since && (await stateOf(metadataStore, pool, since, row.ino));
 const target = await stateOf(metadataStore, pool, snapshot, row.ino);
     const transfer = { source: pool, path: shown.slice(0, PATH_CHARS_MAX), ...(base && { base }), target };
-    return new Sender(parts, options, transfer, only === undefined ? row.ino : parent.ino, only, changeCount);
+    return new Sender(dependencies, options, transfer, only === undefined ? row.ino : parent.ino, only, changeCount);
   }
 
   async *changes(from?: Position, mayReuse = false, mayShare = false): AsyncGenerator<readonly Change[], void, undefined> {
@@ -71,15 +71,15 @@ const target = await stateOf(metadataStore, pool, snapshot, row.ino);
     let tree: SavedTree | undefined;
     const onLost = async (place: Link['place'], range: Span): Promise<void> => {
       this.#check();
-      tree ??= await SavedTree.open(this.parts.metadataStore.index, this.parts.clock, this.options.snapshot, this.top);
+      tree ??= await SavedTree.open(this.dependencies.metadataStore.index, this.dependencies.clock, this.options.snapshot, this.top);
       this.missing.add(await missingAt(tree, place, range));
     };
-    const ahead = new ReadAhead(this.parts, resumption, mayReuse, onLost, mayShare ? await this.#sharing() : undefined);
+    const ahead = new ReadAhead(this.dependencies, resumption, mayReuse, onLost, mayShare ? await this.#sharing() : undefined);
     for await (const changes of ahead.batches(() => this.#list(ahead))) {
       this.#check();
       yield changes;
       // Shared ranges need no I/O, which would let other work run.
-      if (changes.at(-1)?.kind === 'share') await this.parts.clock.yield();
+      if (changes.at(-1)?.kind === 'share') await this.dependencies.clock.yield();
     }
     resumption.end();
   }
@@ -119,7 +119,7 @@ const target = await stateOf(metadataStore, pool, snapshot, row.ino);
   }
 
   async #sharing(signal?: AbortSignal): Promise<SharedExtents> {
-    const { metadataStore, clock } = this.parts;
+    const { metadataStore, clock } = this.dependencies;
     const { since, missing = NO_FILES } = this.options;
     const tree = since && (await SavedTree.open(metadataStore.index, clock, since, this.top));
     const base = tree && { tree, missing: await rangesByInode(tree, missing), list: (sink: ChangeSink) => this.#list(sink) };
@@ -133,7 +133,7 @@ const target = await stateOf(metadataStore, pool, snapshot, row.ino);
   async #dataBytes(file: SavedFile, base: SavedFile | undefined, start: number, sharing: SharedExtents | undefined): Promise<number> {
     if (base === undefined && start === 0 && sharing === undefined) return file.row.allocatedBytes;
     await sharing?.begin(file, base, start);
-    const { metadataStore, clock } = this.parts;
+    const { metadataStore, clock } = this.dependencies;
     let bytes = 0;
     for (let at = start; at < file.row.size;) {
       const { pieces, end } = await metadataStore.exclusively(() => piecesFrom(metadataStore.index, file, base, at));
@@ -149,27 +149,27 @@ if (at < file.row.size) await clock.yield();
   /** What was read of a snapshot is valid if the snapshot still exists afterwards. */
   #check(): void {
     const { snapshot, since = snapshot } = this.options;
-    for (const each of [snapshot, since]) if (!isPresent(each)) checkLive(this.parts.metadataStore, each);
-    if (isPresent(snapshot) && this.parts.metadataStore.changeCount !== this.changeCount)
+    for (const each of [snapshot, since]) if (!isPresent(each)) checkLive(this.dependencies.metadataStore, each);
+    if (isPresent(snapshot) && this.dependencies.metadataStore.changeCount !== this.changeCount)
       refuse(
         'EAGAIN',
         'the pool has changed while its present files were being sent',
         'Try again, with a snapshot if the pool can take one.',
       );
-    if (this.parts.stopped()) refuse('ECANCELED', 'the pool is closing');
+    if (this.dependencies.stopped()) refuse('ECANCELED', 'the pool is closing');
   }
 
   async #list(sink: ChangeSink): Promise<void> {
-    const { metadataStore, clock } = this.parts;
+    const { metadataStore, clock } = this.dependencies;
     const { index, classes } = metadataStore;
     const { snapshot, since } = this.options;
-    const parts = { index, clock, classes };
+    const dependencies = { index, clock, classes };
     try {
       const after = await SavedTree.open(index, clock, snapshot, this.top);
-      if (since === undefined) await new TreeListing(parts, after, sink).whole(this.only);
+      if (since === undefined) await new TreeListing(dependencies, after, sink).whole(this.only);
       else {
         const before = await SavedTree.open(index, clock, since, this.top);
-        await new TreeDiff(parts, before, after, sink, await rangesByInode(before, this.options.missing ?? NO_FILES)).changes();
+        await new TreeDiff(dependencies, before, after, sink, await rangesByInode(before, this.options.missing ?? NO_FILES)).changes();
       }
     } catch (error) {
       crashOnBug(error);
@@ -180,7 +180,7 @@ if (at < file.row.size) await clock.yield();
   }
 
   async readFile(file: MissingFile): Promise<FileRange | undefined> {
-    const tree = await SavedTree.open(this.parts.metadataStore.index, this.parts.clock, this.options.snapshot, this.top);
+    const tree = await SavedTree.open(this.dependencies.metadataStore.index, this.dependencies.clock, this.options.snapshot, this.top);
     for (const [ino, { start, end }] of await rangesByInode(tree, { files: [file], count: 1 })) {
       const { size, mtime, ctime } = await tree.row(ino);
       const data = start < end && end <= Math.min(size, start + FILE_RANGE_BYTES_MAX) && (await this.read(ino, start, end - start));
@@ -190,11 +190,11 @@ if (at < file.row.size) await clock.yield();
   }
 
   readonly read: ReadRange = async (id, start, bytes) => {
-    const { parts, options } = this;
-    const state = new SavedState(parts.metadataStore.index, options.snapshot.id, parts.clock, options.snapshot.full);
+    const { dependencies, options } = this;
+    const state = new SavedState(dependencies.metadataStore.index, options.snapshot.id, dependencies.clock, options.snapshot.full);
     const row = await state.linkedInode(id);
     if (row === undefined) return undefined;
-    const data = await readExtents(parts, state, row, { start, end: start + bytes }).catch((thrown: unknown) => {
+    const data = await readExtents(dependencies, state, row, { start, end: start + bytes }).catch((thrown: unknown) => {
       if (!isUnreadable(asOperatingError(thrown))) throw thrown;
       return undefined;
     });
@@ -204,7 +204,7 @@ if (at < file.row.size) await clock.yield();
 }
 
 /** The live rows of a mirror are a mixture of two states while it applies changes. */
-async function checkNoMixture({ metadataStore }: SenderParts, top: number): Promise<void> {
+async function checkNoMixture({ metadataStore }: SenderDependencies, top: number): Promise<void> {
   const changing = metadataStore.mirrors.changing?.directory;
   if (changing === undefined) return;
   if ((await ancestry(metadataStore, top)).includes(changing) || (await ancestry(metadataStore, changing)).includes(top))
@@ -216,7 +216,7 @@ async function checkNoMixture({ metadataStore }: SenderParts, top: number): Prom
 }
 
 async function checkBase(
-  { metadataStore, clock }: SenderParts,
+  { metadataStore, clock }: SenderDependencies,
   { snapshot, path }: SendOptions,
   since: SendOptions['snapshot'],
   top: number,

@@ -29,7 +29,7 @@ import { SPOOL_SESSION } from '../../namespace/transactions/mirror-set.js';
 import { ChunkTable, HASH_BYTES, hashOf } from './chunk-table.js';
 import { readExtents } from './extent-reads.js';
 import { IdSet } from '../../../base/data/id-set.js';
-import { asReceiver, changeReceipt, type ReceiverParts, receivingAt } from './receipts.js';
+import { asReceiver, changeReceipt, type ReceiverDependencies, receivingAt } from './receipts.js';
 
 /** The records are appended at this size, even if little data has come with them. */
 const RECORDS_BYTES = 512 * KiB;
@@ -90,11 +90,11 @@ export class SpoolWriter {
   #failure: OperatingError | undefined;
 
   constructor(
-    private readonly parts: ReceiverParts,
+    private readonly dependencies: ReceiverDependencies,
     private readonly directory: Ino,
   ) {
-    this.position = receivingAt(parts.metadataStore, directory).receipt.position;
-    this.#chunkBytes = Math.ceil(parts.windows.bytes / DEDUP_CHUNKS_PER_BLOB);
+    this.position = receivingAt(dependencies.metadataStore, directory).receipt.position;
+    this.#chunkBytes = Math.ceil(dependencies.windows.bytes / DEDUP_CHUNKS_PER_BLOB);
   }
 
   async add(change: Change): Promise<void> {
@@ -102,7 +102,7 @@ export class SpoolWriter {
     if (change.kind === 'data') return this.#addData(change.offset, change.data);
     if (this.#openBytes > 0) await this.#endChunk();
     // A large file begins a blob, so that its deletion frees whole blobs.
-    if (change.kind === 'node' && change.attributes.size >= this.parts.windows.bytes && this.#dataBytes > 0) await this.#flush();
+    if (change.kind === 'node' && change.attributes.size >= this.dependencies.windows.bytes && this.#dataBytes > 0) await this.#flush();
     if (change.kind === 'share') this.#addRun(change);
     else {
       this.#endRun();
@@ -114,11 +114,11 @@ export class SpoolWriter {
 
   /** Reads what earlier attempts have spooled. */
   async #load(): Promise<void> {
-    const { metadataStore } = this.parts;
+    const { metadataStore } = this.dependencies;
     const { records, data } = receivingAt(metadataStore, this.directory).receipt;
     let start = 0;
 let blobStart = 0;
-    await eachRecord(this.parts, await spoolRow(metadataStore, records), (encoded) => {
+    await eachRecord(this.dependencies, await spoolRow(metadataStore, records), (encoded) => {
       const reader = new ByteReader(encoded);
       const record = getChange(reader, BLOB_BYTES_MAX);
       if (record.kind !== 'data' && record.kind !== 'share') return;
@@ -145,9 +145,9 @@ let blobStart = 0;
     if (this.#openBytes > 0 && offset !== this.position.offset) await this.#endChunk();
     for (let at = 0; at < data.length;) {
       const rest = this.#restOfChunk(offset + at);
-      if (this.#openBytes === 0 && (this.#dataBytes + rest > this.parts.windows.bytes || this.#records.length >= RECORDS_BYTES))
+      if (this.#openBytes === 0 && (this.#dataBytes + rest > this.dependencies.windows.bytes || this.#records.length >= RECORDS_BYTES))
         await this.#flush();
-      this.#data ??= this.parts.windows.take();
+      this.#data ??= this.dependencies.windows.take();
 const buffer = this.#data;
       const bytes = data.copy(buffer, this.#dataBytes, at, Math.min(data.length, at + rest));
       at += bytes;
@@ -184,13 +184,13 @@ const offset = this.position.offset - bytes;
 
   /** Returns the spooled data from an offset on, or undefined if it cannot be read. Small files that repeat in order share one read. */
   async #readBack(from: number, bytes: number): Promise<Buffer | undefined> {
-    const { metadataStore } = this.parts;
+    const { metadataStore } = this.dependencies;
     const { start, data } = this.#compared;
     if (from >= start && from + bytes <= start + data.length) return data.subarray(from - start);
     const ino = receivingAt(metadataStore, this.directory).receipt.data;
     if ((await spoolRow(metadataStore, ino)).size < from + bytes) await this.#appended();
     const ahead = from >= start && from <= start + 2 * data.length ? Math.min(this.#chunkBytes, 4 * data.length) : 0;
-    const read = await readSpool(this.parts, await spoolRow(metadataStore, ino), from, Math.max(bytes, ahead)).catch(ignoreFailure);
+    const read = await readSpool(this.dependencies, await spoolRow(metadataStore, ino), from, Math.max(bytes, ahead)).catch(ignoreFailure);
     if (read !== undefined) this.#compared = { start: from, data: read };
     return read;
   }
@@ -233,7 +233,7 @@ const offset = this.position.offset - bytes;
   /** Keeps what was added if it can, and frees the memory. */
   async close(): Promise<void> {
     await this.end().catch(ignoreFailure);
-    if (this.#data !== undefined) this.parts.windows.give(this.#data);
+    if (this.#data !== undefined) this.dependencies.windows.give(this.#data);
     this.#data = undefined;
   }
 
@@ -258,11 +258,11 @@ this.#dataBytes = 0;
       .catch((error: unknown) => {
         this.#failure = asOperatingError(error);
       })
-      .finally(() => buffer && this.parts.windows.give(buffer));
+      .finally(() => buffer && this.dependencies.windows.give(buffer));
   }
 
   async #append(records: Buffer, data: Buffer, position: Position): Promise<void> {
-    const { metadataStore, storage, writer, writeBack, checkRunning } = this.parts;
+    const { metadataStore, storage, writer, writeBack, checkRunning } = this.dependencies;
     const { receipt } = receivingAt(metadataStore, this.directory);
     const sharedBytes = this.#sharedBytes;
     checkRunning();
@@ -317,37 +317,37 @@ export interface SpooledRecord {
 }
 
 /** Returns at least one record from an offset on. @throws OperatingError, DecodeError */
-export async function readRecords(parts: ReceiverParts, file: InodeRow, offset: number): Promise<SpooledRecord[]> {
-  return (await readEncoded(parts, file, offset)).map((encoded) => ({
+export async function readRecords(dependencies: ReceiverDependencies, file: InodeRow, offset: number): Promise<SpooledRecord[]> {
+  return (await readEncoded(dependencies, file, offset)).map((encoded) => ({
     record: getChange(new ByteReader(encoded), BLOB_BYTES_MAX),
     bytes: LENGTH_BYTES + encoded.length,
   }));
 }
 
 /** Returns the new nodes that a `share` refers to. Only these need a binding, which would cost each file two more changes of a row. */
-export async function sharedNodes(parts: ReceiverParts, file: InodeRow): Promise<Pick<IdSet, 'has'>> {
+export async function sharedNodes(dependencies: ReceiverDependencies, file: InodeRow): Promise<Pick<IdSet, 'has'>> {
   const nodes = new IdSet();
-  await eachRecord(parts, file, (encoded) => {
+  await eachRecord(dependencies, file, (encoded) => {
     const record = isShareRecord(encoded) ? getChange(new ByteReader(encoded)) : undefined;
     if (record?.kind === 'share' && record.inBase === undefined) nodes.add(record.node % SOURCE_IDS);
   });
   return { has: (id) => nodes.has(id % SOURCE_IDS) };
 }
 
-async function eachRecord(parts: ReceiverParts, file: InodeRow, visit: (encoded: Buffer) => void): Promise<void> {
-  for (let at = 0; at < file.size; await parts.clock.yield()) {
-    parts.checkRunning();
-    for (const encoded of await readEncoded(parts, file, at)) {
+async function eachRecord(dependencies: ReceiverDependencies, file: InodeRow, visit: (encoded: Buffer) => void): Promise<void> {
+  for (let at = 0; at < file.size; await dependencies.clock.yield()) {
+    dependencies.checkRunning();
+    for (const encoded of await readEncoded(dependencies, file, at)) {
       visit(encoded);
       at += LENGTH_BYTES + encoded.length;
     }
   }
 }
 
-async function readEncoded(parts: ReceiverParts, file: InodeRow, offset: number): Promise<Buffer[]> {
-  let chunk = await readSpool(parts, file, offset, READ_BYTES);
+async function readEncoded(dependencies: ReceiverDependencies, file: InodeRow, offset: number): Promise<Buffer[]> {
+  let chunk = await readSpool(dependencies, file, offset, READ_BYTES);
   const firstBytes = LENGTH_BYTES + new ByteReader(chunk).u32();
-  if (firstBytes > chunk.length) chunk = await readSpool(parts, file, offset, firstBytes);
+  if (firstBytes > chunk.length) chunk = await readSpool(dependencies, file, offset, firstBytes);
   const records: Buffer[] = [];
   for (const reader = new ByteReader(chunk); reader.remaining >= LENGTH_BYTES;) {
     const length = reader.u32();
@@ -357,7 +357,7 @@ async function readEncoded(parts: ReceiverParts, file: InodeRow, offset: number)
   return records;
 }
 
-function readSpool(parts: ReceiverParts, file: InodeRow, start: number, bytes: number): Promise<Buffer> {
-  const live = new SavedState(parts.metadataStore.index, Infinity, parts.clock);
-  return readExtents(parts, live, file, { start, end: Math.min(file.size, start + bytes) });
+function readSpool(dependencies: ReceiverDependencies, file: InodeRow, start: number, bytes: number): Promise<Buffer> {
+  const live = new SavedState(dependencies.metadataStore.index, Infinity, dependencies.clock);
+  return readExtents(dependencies, live, file, { start, end: Math.min(file.size, start + bytes) });
 }

@@ -11,15 +11,15 @@ import { changedInode, INODE_HAS_XATTRS } from '../../../metadata/index/schema/i
 import { xattrKey, xattrRange } from '../../../metadata/index/schema/tables.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import { type RestorePlan, restorePlanSchema } from '../../namespace/api/restore-plan.js';
-import { asReceiver, type ReceiverParts } from './receipts.js';
+import { asReceiver, type ReceiverDependencies } from './receipts.js';
 import { spoolRow } from './spool.js';
 
 const pieceKey = (spool: Ino, number: number): Buffer => xattrKey(spool, `trusted.plan.${number}`);
 
-export async function storePlan(parts: ReceiverParts, spool: Ino, plan: RestorePlan): Promise<void> {
-  await dropPlan(parts, spool);
+export async function storePlan(dependencies: ReceiverDependencies, spool: Ino, plan: RestorePlan): Promise<void> {
+  await dropPlan(dependencies, spool);
   for (let rest = Buffer.from(JSON.stringify(plan)), number = 0; rest.length > 0; rest = rest.subarray(XATTR_VALUE_BYTES_MAX), number++)
-    await parts.metadataStore.change(async (change) => {
+    await dependencies.metadataStore.change(async (change) => {
       asReceiver(change);
       const row = await spoolRow(change, spool);
       change.put(pieceKey(spool, number), encodeBytes(rest.subarray(0, XATTR_VALUE_BYTES_MAX)));
@@ -27,7 +27,7 @@ export async function storePlan(parts: ReceiverParts, spool: Ino, plan: RestoreP
     });
 }
 
-export async function loadPlan({ metadataStore }: ReceiverParts, spool: Ino): Promise<RestorePlan> {
+export async function loadPlan({ metadataStore }: ReceiverDependencies, spool: Ino): Promise<RestorePlan> {
   const pieces: Uint8Array[] = [];
   for (let value; (value = await metadataStore.index.get(pieceKey(spool, pieces.length))) !== undefined;)
     pieces.push(decodeBytes(value, 'xattr'));
@@ -35,7 +35,7 @@ export async function loadPlan({ metadataStore }: ReceiverParts, spool: Ino): Pr
   return parsed.success ? parsed.output : refuse('EIO', 'the plan of the restore cannot be read');
 }
 
-export async function dropPlan({ metadataStore }: ReceiverParts, spool: Ino): Promise<void> {
+export async function dropPlan({ metadataStore }: ReceiverDependencies, spool: Ino): Promise<void> {
   while ((((await metadataStore.inode(spool))?.flags ?? 0) & INODE_HAS_XATTRS) !== 0)
     await metadataStore.cleanUp(async (change) => {
       asReceiver(change);

@@ -35,7 +35,7 @@ export interface ChangeSink {
   content(file: SavedFile, base: SavedFile | undefined, place: NamePlace | VersionPlace): Awaitable<void>;
 }
 
-export interface DiffParts {
+export interface DiffDependencies {
   readonly index: Source;
   readonly clock: Pick<Clock, 'yield'>;
   readonly classes: Pick<ClassNames, 'nameOf'>;
@@ -54,7 +54,7 @@ export class TreeListing {
   protected readonly sent = new IdSet();
 
   constructor(
-    protected readonly parts: DiffParts,
+    protected readonly dependencies: DiffDependencies,
     protected readonly after: SavedTree,
     protected readonly sink: ChangeSink,
   ) {}
@@ -88,7 +88,7 @@ export class TreeListing {
     const { state } = this.after;
     const hasLinks = !isDirectory(row.mode) && row.links > 1;
     if (hasLinks || base !== undefined) this.sent.add(row.ino);
-    const attributes = await attributesOf(state, row, this.parts.classes);
+    const attributes = await attributesOf(state, row, this.dependencies.classes);
     await this.sink.add({ kind: 'node', id: row.ino, place, attributes, base: base?.row.ino ?? 0, hasLinks });
     if ((row.flags & INODE_HAS_XATTRS) !== 0)
       for await (const xattr of xattrsOf(state, row)) await this.sink.add({ kind: 'xattr', ...xattr });
@@ -105,13 +105,13 @@ export class TreeDiff extends TreeListing {
 
   /** @param missing the range of each file of the base that the receiver lacks */
   constructor(
-    parts: DiffParts,
+    dependencies: DiffDependencies,
     private readonly before: SavedTree,
     after: SavedTree,
     sink: ChangeSink,
     private readonly missing: ReadonlyMap<Ino, Span> = new Map(),
   ) {
-    super(parts, after, sink);
+    super(dependencies, after, sink);
   }
 
   async changes(): Promise<void> {
@@ -137,7 +137,7 @@ export class TreeDiff extends TreeListing {
     await before.eachLink(id, (link) => this.#removed(link, true));
     if (before.buckets.get(id)?.versioning !== undefined) await sink.add({ kind: 'bucket', id, bucket: undefined });
     const row = await before.row(id);
-    await sink.add({ kind: 'update', id, attributes: await attributesOf(before.state, row, this.parts.classes) });
+    await sink.add({ kind: 'update', id, attributes: await attributesOf(before.state, row, this.dependencies.classes) });
     for await (const { name } of xattrsOf(before.state, row)) await sink.add({ kind: 'xattr', name, value: undefined });
   }
 
@@ -147,7 +147,7 @@ export class TreeDiff extends TreeListing {
 
   #keys(table: number): AsyncGenerator<Buffer, void, undefined> {
     const ids = [this.before.state.id, this.after.state.id];
-    return changedKeys(this.parts.index, this.parts.clock, Math.min(...ids), Math.max(...ids), table);
+    return changedKeys(this.dependencies.index, this.dependencies.clock, Math.min(...ids), Math.max(...ids), table);
   }
 
   async #survives(directory: Ino): Promise<boolean> {
@@ -254,11 +254,11 @@ const now = await linkAt(this.after, key);
   }
 
   async #update(old: InodeRow, row: InodeRow): Promise<void> {
-    const { before, after, sink, parts } = this;
-    const attributes = await attributesOf(after.state, row, parts.classes);
+    const { before, after, sink, dependencies } = this;
+    const attributes = await attributesOf(after.state, row, dependencies.classes);
     const xattrs = this.#changedXattrs(old, row);
     let next = await xattrs.next();
-    if (next.done === true && haveSameAttributes(await attributesOf(before.state, old, parts.classes), attributes)) return;
+    if (next.done === true && haveSameAttributes(await attributesOf(before.state, old, dependencies.classes), attributes)) return;
     if (isDirectory(row.mode)) await this.#locateDirectory(row.ino);
     else if (!(await this.#locateFile(old))) return this.#deferred.add(row.ino);
     await sink.add({ kind: 'update', id: row.ino, attributes });

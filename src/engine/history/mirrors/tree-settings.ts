@@ -17,7 +17,7 @@ import type { SavedState } from '../snapshots/saved-state.js';
 import { StatePaths } from '../snapshots/state-paths.js';
 import { admitsEveryone } from '../../namespace/tree/private-paths.js';
 import type { ApplyPlan } from './apply-step.js';
-import { asReceiver, type ReceiverParts } from './receipts.js';
+import { asReceiver, type ReceiverDependencies } from './receipts.js';
 
 /** Returns the directories on a path as far as they exist, beginning with `from`. */
 export async function directoriesOn(tree: TreeReader, path: readonly string[], from = ROOT_INO): Promise<InodeRow[]> {
@@ -80,11 +80,11 @@ const { notification, replication } = rulesOf(bucket);
 }
 
 /** It follows the files, which may be over a limit, and can be repeated. A quota, class or rule that the top has already stays. */
-export async function applySettings(parts: ReceiverParts, { directory: top, note }: ApplyPlan, settings: TreeSettings): Promise<void> {
-  const { metadataStore, changes, buckets } = parts;
+export async function applySettings(dependencies: ReceiverDependencies, { directory: top, note }: ApplyPlan, settings: TreeSettings): Promise<void> {
+  const { metadataStore, changes, buckets } = dependencies;
   const find = async (path: string): Promise<Ino | undefined> => {
-    parts.checkRunning();
-    await parts.clock.yield();
+    dependencies.checkRunning();
+    await dependencies.clock.yield();
     const names = path.split('/').slice(1);
     return (await directoriesOn(metadataStore, names, top))[names.length]?.ino;
   };
@@ -96,7 +96,7 @@ const number = change.classes.numberOf(settings.topClass);
   for (const [path, bytesMax, inodesMax] of settings.quotas) {
     const ino = await find(path);
     if (ino === undefined || (metadataStore.quotas.get(ino)?.state ?? 'clearing') !== 'clearing') continue;
-    if (metadataStore.quotas.size < QUOTAS_MAX) await parts.quotas.set(ino, { bytesMax, inodesMax });
+    if (metadataStore.quotas.size < QUOTAS_MAX) await dependencies.quotas.set(ino, { bytesMax, inodesMax });
     else note(`The quota of .${toText(path)} is left out, because a pool has at most ${QUOTAS_MAX}.`);
   }
   for (const { path, notification, replicates } of settings.rules) {

@@ -18,10 +18,10 @@ import { changedHistories, markChanges, MarkedNames } from './changed-names.js';
 import { EntryEditor, type Surroundings } from './entry-editor.js';
 import { InodeMatcher } from './inode-matcher.js';
 import { KeyHistories } from './key-histories.js';
-import { ancestors, RollbackRun, type RollbackParts } from './rollback-run.js';
+import { ancestors, RollbackRun, type RollbackDependencies } from './rollback-run.js';
 import { NOT_ROLLED_BACK, OUTSIDE_BUCKETS, TreeMatcher, within, type Matchers, type Pair } from './tree-matcher.js';
 
-type PoolRollbacksOptions = RollbackParts & { readonly snapshots: Pick<PoolSnapshots, 'create' | 'commitOpenFiles'> };
+type PoolRollbacksOptions = RollbackDependencies & { readonly snapshots: Pick<PoolSnapshots, 'create' | 'commitOpenFiles'> };
 
 export class PoolRollbacks implements Rollbacks {
   #isRunning = false;

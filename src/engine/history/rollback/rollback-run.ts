@@ -11,7 +11,7 @@ import type { Snapshot } from '../../namespace/api/snapshots.js';
 import { DIRECTORY_DEPTH_MAX } from '../../namespace/limits.js';
 import { ROLLBACK_NAMES_MAX } from '../limits.js';
 import { findObject } from '../../objects/key-lookup.js';
-import { PATH_ERRORS, RestoreRun, type Path, type RestoreParts } from '../snapshots/restore-run.js';
+import { PATH_ERRORS, RestoreRun, type Path, type RestoreDependencies } from '../snapshots/restore-run.js';
 import { RestoredSettings } from '../snapshots/restored-settings.js';
 import { SavedState } from '../snapshots/saved-state.js';
 import { checkLive } from '../snapshots/snapshot-tree.js';
@@ -19,7 +19,7 @@ import { StatePaths } from '../snapshots/state-paths.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 import type { ChangeSource } from './changed-names.js';
 
-export type RollbackParts = RestoreParts & { readonly clock: Pick<Clock, 'now'> };
+export type RollbackDependencies = RestoreDependencies & { readonly clock: Pick<Clock, 'now'> };
 
 /** Returns a directory and those above it, as far as they exist. */
 export async function ancestors(tree: Pick<MetadataTransaction, 'inode'>, ino: Ino): Promise<Ino[]> {
@@ -41,17 +41,17 @@ export class RollbackRun extends RestoreRun {
 
   /** @param present the snapshot that was taken before the first change */
   constructor(
-    override readonly parts: RollbackParts,
+    override readonly dependencies: RollbackDependencies,
     snapshot: Snapshot,
     readonly present: Snapshot,
     private readonly rollback: RollbackOptions,
   ) {
-    super(parts, snapshot, { ...rollback, onProgress: () => rollback.onProgress?.(this.report()), oldPermissions: true }, true);
+    super(dependencies, snapshot, { ...rollback, onProgress: () => rollback.onProgress?.(this.report()), oldPermissions: true }, true);
     this.counts = { restored: 0, removed: 0, moved: 0, examined: 0, toExamine: 0 };
-    this.live = new SavedState(parts.metadataStore.index, Infinity, parts.clock);
-    this.#saved = new SavedState(parts.metadataStore.index, present.id, parts.clock, true);
-    this.paths = new StatePaths(this.state, parts.clock);
-    this.livePaths = new StatePaths(this.live, parts.clock);
+    this.live = new SavedState(dependencies.metadataStore.index, Infinity, dependencies.clock);
+    this.#saved = new SavedState(dependencies.metadataStore.index, present.id, dependencies.clock, true);
+    this.paths = new StatePaths(this.state, dependencies.clock);
+    this.livePaths = new StatePaths(this.live, dependencies.clock);
   }
 
   report(): RollbackProgress {
@@ -63,7 +63,7 @@ export class RollbackRun extends RestoreRun {
   /** Without the snapshot of the present, a change could not be undone. */
   override checkLive(): void {
     super.checkLive();
-    checkLive(this.parts.metadataStore, this.present);
+    checkLive(this.dependencies.metadataStore, this.present);
   }
 
   /** The rollback maintains the versions itself. */
@@ -106,7 +106,7 @@ export class RollbackRun extends RestoreRun {
 
   /** @throws OperatingError EPERM if a file has data that the snapshot of the present lacks, so that removing it would lose that data */
   async checkSaved(row: InodeRow): Promise<void> {
-    if (this.parts.activeInodes.get(row.ino)?.top === undefined) {
+    if (this.dependencies.activeInodes.get(row.ino)?.top === undefined) {
       if (row.size === 0) return;
       const old = await this.#saved.linkedInode(row.ino);
       const isAlike = old?.size === row.size && old.generation === row.generation && sameTime(old.mtime, row.mtime);
@@ -117,10 +117,10 @@ export class RollbackRun extends RestoreRun {
 
   /** Lets `use` read the table of changes as it is now. */
   async withChanges<T>(use: (source: ChangeSource) => Promise<T>): Promise<T> {
-    const view = this.parts.metadataStore.index.view();
+    const view = this.dependencies.metadataStore.index.view();
     try {
       this.checkLive();
-      return await use({ view, clock: this.parts.clock, since: this.snapshot.id, pause: () => this.pause() });
+      return await use({ view, clock: this.dependencies.clock, since: this.snapshot.id, pause: () => this.pause() });
     } finally {
       view.close();
     }

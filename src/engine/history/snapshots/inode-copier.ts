@@ -27,7 +27,7 @@ const REPLACED_XATTRS = 4;
 /** A step reads this many groups of extents at most. */
 const EXTENT_READS = CHANGE_STEP_ROWS / 32;
 
-export interface CopierParts {
+export interface CopierDependencies {
   readonly packer: Pick<Packer, 'noteCopied'>;
   readonly xattrs: Pick<Xattrs, 'changedBy'>;
   readonly epoch: number;
@@ -44,7 +44,7 @@ export interface Cursor {
 
 export class InodeCopier {
   constructor(
-    private readonly parts: CopierParts,
+    private readonly dependencies: CopierDependencies,
     private readonly state: SavedState,
   ) {}
 
@@ -76,14 +76,14 @@ export class InodeCopier {
     let offset = from?.offset ?? (source.allocatedBytes === 0 ? source.size : 0);
     for (let reads = 0; offset < source.size && reads < EXTENT_READS && change.entryBytes < CHANGE_STEP_BYTES / 2; reads++) {
       const { extents, end } = await this.state.extents(source, { start: offset, end: source.size });
-      row = withExtents(change, row, extents, this.parts.packer);
+      row = withExtents(change, row, extents, this.dependencies.packer);
 offset = end;
     }
     // A long list of parts leaves no room for what the snapshots must save of a replaced file.
     const isDone = xattrs === undefined && offset >= source.size && change.entryBytes < 2 * CHANGE_STEP_BYTES;
     // The copy may replace a file, so it counts in the quotas of its owners only when it is complete.
     change.putInode(isDone ? row : changedInode(row, { writer: change.ownerQuotas.writerOf(UNCHARGED) }));
-    if (!isDone) change.put(orphanKey(ino), encodeNumber(this.parts.epoch));
+    if (!isDone) change.put(orphanKey(ino), encodeNumber(this.dependencies.epoch));
     else if (from !== undefined) change.delete(orphanKey(ino));
     return { row, next: isDone ? undefined : { ino, xattrs, offset } };
   }
@@ -134,7 +134,7 @@ const present = await page({ scan: async (range) => change.scan(range) }, row);
       const value = wanted.get(name);
       if (value === undefined || present.get(name)?.equals(value) !== true) row = await withXattr(change, row, name, value);
     }
-    this.parts.xattrs.changedBy(change, ino);
+    this.dependencies.xattrs.changedBy(change, ino);
     change.putInode(changedInode(row, { ctime }));
     return names[REPLACED_XATTRS];
   }

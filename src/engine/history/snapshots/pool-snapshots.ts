@@ -25,10 +25,10 @@ import { differences } from './differences.js';
 import { freedBytesOf } from './freed-space.js';
 import { SnapshotRelease } from './release.js';
 import { Restore } from './restore.js';
-import type { RestoreParts } from './restore-run.js';
+import type { RestoreDependencies } from './restore-run.js';
 import { SnapshotFiles, checkLive } from './snapshot-tree.js';
 
-export type PoolSnapshotsOptions = RestoreParts & {
+export type PoolSnapshotsOptions = RestoreDependencies & {
   readonly clock: Clock;
   readonly changes: ObjectChanges;
   readonly activeInodes: ActiveInodes;

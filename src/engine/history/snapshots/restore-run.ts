@@ -1,5 +1,5 @@
 /** What the parts of one restore share: the snapshot's rows, the pace of the transactions, the counts and the reports. */
-import type { NamespaceParts } from '../../namespace/parts.js';
+import type { NamespaceDependencies } from '../../namespace/dependencies.js';
 import type { Clock, Time } from '../../../base/async/clock.js';
 import { asOperatingError, ignoreFailure, refuse, type ErrnoName } from '../../../base/errors.js';
 import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
@@ -14,12 +14,12 @@ import type { ObjectChanges } from '../../objects/object-changes.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 import type { QuotaKeeper } from '../../namespace/tree/quota-keeper.js';
 import type { WriteBack } from '../../namespace/write/write-back.js';
-import { InodeCopier, type CopierParts, type Cursor } from './inode-copier.js';
+import { InodeCopier, type CopierDependencies, type Cursor } from './inode-copier.js';
 import { restoreAccess, type Limits } from '../../namespace/tree/restored-access.js';
 import { SavedState } from './saved-state.js';
 import { checkLive, type SnapshotFilesOptions } from './snapshot-tree.js';
 
-export interface RestoreParts extends CopierParts, SnapshotFilesOptions, Pick<NamespaceParts, 'activeInodes' | 'directories' | 'stopped'> {
+export interface RestoreDependencies extends CopierDependencies, SnapshotFilesOptions, Pick<NamespaceDependencies, 'activeInodes' | 'directories' | 'stopped'> {
   readonly changes: ObjectChanges;
   readonly buckets: Buckets;
   readonly keyTree: KeyTree;
@@ -56,23 +56,23 @@ export class RestoreRun {
 
   /** @param inPlace true if the files return to their own paths */
   constructor(
-    readonly parts: RestoreParts,
+    readonly dependencies: RestoreDependencies,
     readonly snapshot: Snapshot,
     readonly options: RestoreOptions,
     readonly inPlace: boolean,
   ) {
-    this.state = new SavedState(parts.metadataStore.index, snapshot.id, parts.clock, snapshot.full);
-    this.copier = new InodeCopier(parts, this.state);
+    this.state = new SavedState(dependencies.metadataStore.index, snapshot.id, dependencies.clock, snapshot.full);
+    this.copier = new InodeCopier(dependencies, this.state);
   }
 
   /** @throws OperatingError ESTALE if the snapshot was deleted, so that what was read of it may be wrong */
   checkLive(): void {
-    checkLive(this.parts.metadataStore, this.snapshot);
+    checkLive(this.dependencies.metadataStore, this.snapshot);
   }
 
   /** Runs one transaction. The restore waits for the disks and the kernel only now and then. */
   async step<T>(body: (change: MetadataTransaction, now: Time) => Promise<T>): Promise<T> {
-    const { metadataStore, changes, writeBack } = this.parts;
+    const { metadataStore, changes, writeBack } = this.dependencies;
     await this.pause();
     // A restore stores no blob, and may be what frees space on a pool that overwrites have filled.
     if (!metadataStore.snapshots.indexHasRoom()) await writeBack.room();
@@ -83,7 +83,7 @@ export class RestoreRun {
   }
 
   async pause(): Promise<void> {
-    const { changes, clock, stopped } = this.parts;
+    const { changes, clock, stopped } = this.dependencies;
     if (stopped()) refuse('ECANCELED', 'the pool is closing');
     this.#steps++;
 if (this.#steps % CHANGE_STEP_ROWS === 0) await changes.settled();
@@ -137,7 +137,7 @@ if (this.#steps % CHANGE_STEP_ROWS === 0) await changes.settled();
       }
     } finally {
       // Releasing an orphan removes it. If that fails, the next daemon does it.
-      const held = cursor && this.parts.activeInodes.hold(cursor.ino);
+      const held = cursor && this.dependencies.activeInodes.hold(cursor.ino);
       await held?.then((release) => release()).catch(ignoreFailure);
     }
   }

@@ -26,7 +26,7 @@ import { addEntry, makeDirectory, publishFile } from '../../namespace/tree/entri
 import { admitsEveryone, admitsOnly, madePrivate } from '../../namespace/tree/private-paths.js';
 import { hasChanged, haveOtherXattrs, isCopyOf, isSameObject } from './comparison.js';
 import { MovedKeys } from './moved-keys.js';
-import { RestoreRun, type Path, type RestoreParts } from './restore-run.js';
+import { RestoreRun, type Path, type RestoreDependencies } from './restore-run.js';
 import { ACCESS_XATTRS, isSameFile } from '../../namespace/tree/restored-access.js';
 import { RestoredBuckets, type BucketAbove } from './restored-buckets.js';
 import { moveKeyBack, placeOfKey, refuseMovedKey, type Place } from './restored-keys.js';
@@ -54,15 +54,15 @@ export class Restore {
   readonly #copies = new Map<Ino, Copy>();
 
   constructor(
-    private readonly parts: RestoreParts,
+    private readonly dependencies: RestoreDependencies,
     snapshot: Snapshot,
     private readonly paths: { readonly from: Path; readonly to: Path },
     options: RestoreOptions,
   ) {
-    const run = new RestoreRun(parts, snapshot, options, paths.from.join('/') === paths.to.join('/'));
+    const run = new RestoreRun(dependencies, snapshot, options, paths.from.join('/') === paths.to.join('/'));
 this.#run = run;
-    this.#paths = new StatePaths(run.state, parts.clock);
-    this.#live = new SavedState(parts.metadataStore.index, Infinity, parts.clock);
+    this.#paths = new StatePaths(run.state, dependencies.clock);
+    this.#live = new SavedState(dependencies.metadataStore.index, Infinity, dependencies.clock);
     this.#settings = new RestoredSettings(run);
     this.#buckets = new RestoredBuckets(run);
     this.#versions = new RestoredVersions(run, this.#settings);
@@ -74,7 +74,7 @@ this.#run = run;
     for (const name of [...from, ...to]) checkName(name);
     if (to[0] === CONTROL_NAME && from[0] !== CONTROL_NAME) refuse('EINVAL', `nothing can be restored into /${CONTROL_NAME}`);
     // The commit path would refuse the first name, but only after the attributes of some directories had changed.
-    if (this.parts.changes.isMountedExclusively === true)
+    if (this.dependencies.changes.isMountedExclusively === true)
       throw new OperatingError('EBUSY', 'nothing can be restored while the pool is mounted with the fuse-native binding', {
         hint: 'Unmount the pool and run the command again, or mount it with the default binding.',
       });
@@ -83,9 +83,9 @@ this.#run = run;
     const sources = await this.#walk(from);
     const source = must(sources.at(-1), 'a walk begins at the root');
     if (await (run.inPlace ? this.#restoreMoved(sources, from) : this.#copyToMoved(sources))) return { ...run.progress };
-    await checkWritablePath(this.parts.metadataStore, to);
+    await checkWritablePath(this.dependencies.metadataStore, to);
     if (to.length === 0 && !isDirectory(source.mode)) refuse('ENOTDIR', "a file cannot replace the pool's root directory");
-    if (!run.snapshot.full && this.parts.metadataStore.features.has('s3'))
+    if (!run.snapshot.full && this.dependencies.metadataStore.features.has('s3'))
       run.omit(
         to,
         'not-in-snapshot',
@@ -95,7 +95,7 @@ this.#run = run;
     await this.#restore(source, place);
     if (place.bucket !== undefined) await this.#versions.restore(place.bucket, source, from, to);
     for (const { lock } of this.#copies.values()) await lock?.();
-    await this.parts.changes.settled();
+    await this.dependencies.changes.settled();
     return { ...run.progress };
   }
 
@@ -115,7 +115,7 @@ const found = this.#savedBucket(rows);
     const { name, createdSeconds, owner } = found.saved;
     if (!run.inPlace) {
       // The other partitions write their keys into the same bucket.
-      if (this.parts.buckets.get(this.paths.to[0] ?? '') === undefined)
+      if (this.dependencies.buckets.get(this.paths.to[0] ?? '') === undefined)
         run.omit(path, 'part', `the bucket "${name}" is split or has moved, so this copy has only the keys that one partition had`);
       return false;
     }
@@ -133,8 +133,8 @@ const { to } = this.paths;
 const found = this.#savedBucket(rows);
     const [name = ''] = to;
     const live = name === '' ? undefined : await run.options.moved?.find(name);
-    const entry = live && (await this.parts.metadataStore.dirent(ROOT_INO, name));
-    if (live === undefined || (entry !== undefined && entry.ino !== this.parts.buckets.get(name)?.directory))
+    const entry = live && (await this.dependencies.metadataStore.dirent(ROOT_INO, name));
+    if (live === undefined || (entry !== undefined && entry.ino !== this.dependencies.buckets.get(name)?.directory))
       return this.#restoreMoved(rows, this.paths.from);
     if (found === undefined)
       refuse(
@@ -163,7 +163,7 @@ const found = this.#savedBucket(rows);
   }
 
   async #row(ino: Ino): Promise<InodeRow> {
-    return (await this.parts.metadataStore.inode(ino)) ?? refuse('ENOENT', 'the file was removed during the restore');
+    return (await this.dependencies.metadataStore.inode(ino)) ?? refuse('ENOENT', 'the file was removed during the restore');
   }
 
   /** Returns the place that the caller has named. Missing parents are made: as they were, or else for the owner of the restored file. */
@@ -215,7 +215,7 @@ const found = this.#savedBucket(rows);
     const row = this.#run.inPlace ? parents[depth] : undefined;
     if (row !== undefined && made.includes(row.ino))
       return { saved, depth, live: await this.#buckets.restore(saved, changedInode(row, { size: 0 }), this.paths.to.slice(0, depth)) };
-    const live = this.parts.buckets.get(saved.name);
+    const live = this.dependencies.buckets.get(saved.name);
     return { saved, depth, live: row !== undefined && live?.directory === row.ino ? live : undefined };
   }
 
@@ -265,8 +265,8 @@ const found = this.#savedBucket(rows);
   async #restore(source: InodeRow, place: Place): Promise<void> {
     if (!isDirectory(source.mode)) return this.#file(source, await placeOfKey(this.#run, source, place));
     const { ino, isNew } = place.path.length === 0 ? { ino: ROOT_INO, isNew: false } : await this.#directoryAt(place, source);
-    if (this.parts.metadataStore.mirrors.get(ino) !== undefined) throw new MirrorError();
-    if (this.parts.metadataStore.splitBuckets.get(ino) !== undefined) throw this.parts.metadataStore.splitBuckets.refusal();
+    if (this.dependencies.metadataStore.mirrors.get(ino) !== undefined) throw new MirrorError();
+    if (this.dependencies.metadataStore.splitBuckets.get(ino) !== undefined) throw this.dependencies.metadataStore.splitBuckets.refusal();
     if (isNew) this.#run.progress.files++;
     else await this.#checkMergeable(source, await this.#row(ino));
     await this.#fill(source, ino, place);
@@ -307,7 +307,7 @@ const found = this.#savedBucket(rows);
   }
 
   async #compareClass(source: InodeRow, ino: Ino, { path, oldParent, parent, isTop }: Place): Promise<void> {
-    if (this.#settings.classOf(source) === 0 && !this.parts.metadataStore.classes.areUsed) return;
+    if (this.#settings.classOf(source) === 0 && !this.dependencies.metadataStore.classes.areUsed) return;
     this.#settings.compareClass(source, await this.#row(ino), path, isTop ? undefined : [oldParent, await this.#row(parent)]);
   }
 
@@ -317,7 +317,7 @@ const found = this.#savedBucket(rows);
     // All such objects are empty, so only their metadata tells two versions apart.
     const live = { state: this.#live, row: await this.#row(ino) };
     if (live.row.etag === source.etag && !(await haveOtherXattrs({ state: this.#run.state, row: source }, live, ACCESS_XATTRS))) return;
-    const { metadataStore, keyTree } = this.parts;
+    const { metadataStore, keyTree } = this.dependencies;
     await this.#run.step(async (change, now) => {
       const place = await placeOf(change, (at) => metadataStore.buckets.get(at), parent, name);
       const key = place && keyAt(place, true);
@@ -349,7 +349,7 @@ const found = this.#savedBucket(rows);
 
   /** Returns true if the inode itself is still in the live tree, as the snapshot shows it. */
   async #isUnchanged(source: InodeRow): Promise<boolean> {
-    const { activeInodes, changes } = this.parts;
+    const { activeInodes, changes } = this.dependencies;
     if (activeInodes.get(source.ino)?.openForWriting === true) await changes.flushKernel?.(source.ino);
     if (activeInodes.get(source.ino)?.top !== undefined) return false;
     const row = await this.#live.inode(source.ino);
@@ -366,15 +366,15 @@ const found = this.#savedBucket(rows);
     const run = this.#run;
 const row = await this.#live.inode(ino);
     if (row === undefined) return false;
-    if (hasLock(source) && hasLock(row)) return isCopyOf(this.parts, run.snapshot, source, row);
+    if (hasLock(source) && hasLock(row)) return isCopyOf(this.dependencies, run.snapshot, source, row);
     if ((row.version === 0 && bucket?.live?.versioning === undefined) || row.links > 1) return false;
-    if (!(await isSameObject(this.parts, run.snapshot, { state: run.state, row: source }, { state: this.#live, row }))) return false;
+    if (!(await isSameObject(this.dependencies, run.snapshot, { state: run.state, row: source }, { state: this.#live, row }))) return false;
     return run.step(async (change, ctime) => {
       const latest = await change.inode(ino);
-      if (latest === undefined || !sameTime(latest.ctime, row.ctime) || this.parts.activeInodes.mayBeDirty(ino)) return false;
+      if (latest === undefined || !sameTime(latest.ctime, row.ctime) || this.dependencies.activeInodes.mayBeDirty(ino)) return false;
       const present = [latest, ...(await originalOf(change, source, ino))];
       change.putInode(changedInode(await run.withAccess(change, source, latest, path, { present, isExposed }), { ctime }));
-      this.parts.xattrs.changedBy(change, ino);
+      this.dependencies.xattrs.changedBy(change, ino);
       return true;
     });
   }
@@ -420,7 +420,7 @@ const row = await this.#live.inode(ino);
     // The file must not become private under its other names.
     if (place.isExposed) return false;
     const linked = changedInode(row, { links: row.links + 1, flags: row.flags | INODE_HAD_NAMES });
-    await publishFile(change, this.parts.directories, linked, place, now);
+    await publishFile(change, this.dependencies.directories, linked, place, now);
     return true;
   }
 
@@ -435,7 +435,7 @@ const row = await this.#live.inode(ino);
       if (entry === undefined) await refuseMovedKey(change, place);
       if (entry === undefined) row = await this.#versions.withOwnId(change, place.bucket, path, source, row);
       const storageClass = this.#settings.classOfCopy(source, place.oldParent, await directory(change, parent));
-      await publishFile(change, this.parts.directories, withClass(row, storageClass), place, now);
+      await publishFile(change, this.dependencies.directories, withClass(row, storageClass), place, now);
     });
     run.progress.files++;
     run.progress.bytes += source.allocatedBytes;

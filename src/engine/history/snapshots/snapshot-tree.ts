@@ -4,7 +4,7 @@
  */
 import { Buffer } from 'node:buffer';
 import { LRUCache } from 'lru-cache';
-import type { NamespaceParts } from '../../namespace/parts.js';
+import type { NamespaceDependencies } from '../../namespace/dependencies.js';
 import { when, type Awaitable } from '../../../base/async/awaitable.js';
 import type { Clock } from '../../../base/async/clock.js';
 import { refuse } from '../../../base/errors.js';
@@ -32,7 +32,7 @@ const LIST_ROWS = 64;
 /** The estimated heap size of a cached file without its extents. */
 const FILE_OBJECT_BYTES = 512;
 
-export interface SnapshotFilesOptions extends Pick<NamespaceParts, 'metadataStore' | 'fetcher' | 'pins'> {
+export interface SnapshotFilesOptions extends Pick<NamespaceDependencies, 'metadataStore' | 'fetcher' | 'pins'> {
   readonly activity: Pick<Activity, 'during'>;
   readonly clock: Pick<Clock, 'yield'>;
 }

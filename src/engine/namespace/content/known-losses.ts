@@ -16,12 +16,12 @@ import { LOST_BLOBS_MAX, LOST_LOANS_MAX } from '../limits.js';
 
 const PAGE_ROWS = 256;
 
-interface LossParts {
+interface LossDependencies {
   readonly index: Pick<IndexStore, 'get' | 'scan'>;
   readonly storage: Pick<Storage, 'isReadable'>;
 }
 
-export async function isKnownLost({ index, storage }: LossParts, location: Location | undefined): Promise<boolean> {
+export async function isKnownLost({ index, storage }: LossDependencies, location: Location | undefined): Promise<boolean> {
   if (location === undefined) return false;
   if (location.loan !== undefined) return (await index.get(borrowedKey('lost', location.blob))) !== undefined;
   if (location.inconsistent === true) return true;
@@ -40,14 +40,14 @@ export async function lostBorrowed(index: Pick<IndexStore, 'get' | 'scan'>, cloc
   return lost;
 }
 
-export async function knownLostBlobs(parts: LossParts, clock: Pick<Clock, 'yield'>): Promise<Set<BlobId>> {
-  const { index } = parts;
+export async function knownLostBlobs(dependencies: LossDependencies, clock: Pick<Clock, 'yield'>): Promise<Set<BlobId>> {
+  const { index } = dependencies;
   const lost = new Set(await lostBorrowed(index, clock));
   for await (const rows of pages(index, tableRange(TABLES.endangered, PAGE_ROWS), clock))
     for (const blob of rows.flatMap(({ key }) => attempt(() => parseBlobKey(key)) ?? [])) {
       if (lost.size >= LOST_BLOBS_MAX) return lost;
       const row = await index.get(blobKey(blob));
-      if (await isKnownLost(parts, row && decodeLocation(decodeLocationRow(row)))) lost.add(blob);
+      if (await isKnownLost(dependencies, row && decodeLocation(decodeLocationRow(row)))) lost.add(blob);
     }
   return lost;
 }

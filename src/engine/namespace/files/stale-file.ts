@@ -9,7 +9,7 @@ import type { Reader } from '../read/reader.js';
 import { allNamesOf } from '../transactions/entry-names.js';
 import type { WriteBack } from '../write/write-back.js';
 
-interface Parts {
+interface Dependencies {
   readonly index: IndexStore;
   readonly clock: Pick<Clock, 'yield'>;
   readonly activeInodes: ActiveInodes;
@@ -18,7 +18,7 @@ interface Parts {
 }
 
 /** See `Namespace.staleFile`. */
-export function staleFileOf(ino: Ino, { index, clock, activeInodes, writeBack, reader }: Parts): StaleFile | undefined {
+export function staleFileOf(ino: Ino, { index, clock, activeInodes, writeBack, reader }: Dependencies): StaleFile | undefined {
   const { staleSizes } = writeBack;
   if (!staleSizes.has(ino)) return undefined;
   const file = activeInodes.get(ino)?.handles[0];

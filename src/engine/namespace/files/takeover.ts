@@ -37,7 +37,7 @@ interface Notes {
   readonly written?: SlotTable;
 }
 
-interface Parts {
+interface Dependencies {
   readonly metadataStore: MetadataStore;
   readonly activeInodes: ActiveInodes;
   readonly files: Files;
@@ -49,23 +49,23 @@ const OURSELVES: Caller = { uid: 0, gid: 0, pid: 0 };
 
 export class NamespaceTakeover {
   readonly #notes: Notes;
-  readonly #parts: Parts;
+  readonly #dependencies: Dependencies;
   readonly #restorable: { readonly file: UnsavedFile; readonly active: ActiveInode }[] = [];
 
   /** @param notes the tables in which the earlier daemon recorded its unsaved changes */
-  constructor(notes: Notes, parts: Parts) {
+  constructor(notes: Notes, dependencies: Dependencies) {
     this.#notes = notes;
-    this.#parts = parts;
+    this.#dependencies = dependencies;
   }
 
   async take({ ghosts, files, lastHandle, unsaved }: TakenOverState): Promise<void> {
-    this.#parts.activeInodes.inherit(ghosts);
-    await this.#parts.files.inherit(files, lastHandle);
+    this.#dependencies.activeInodes.inherit(ghosts);
+    await this.#dependencies.files.inherit(files, lastHandle);
     const restoring = new Set(unsaved.filter(({ state }) => state === 'restoring').map(({ ino }) => ino));
     for (const file of unsaved) {
-      const active = this.#parts.activeInodes.get(file.ino);
+      const active = this.#dependencies.activeInodes.get(file.ino);
       if (file.state === 'fsync-error') {
-        if (active !== undefined) this.#parts.writeBack.restoreFsyncError(active, file.end > 0);
+        if (active !== undefined) this.#dependencies.writeBack.restoreFsyncError(active, file.end > 0);
         this.#notes.unsaved?.remove(file.place);
       } else if (file.state === 'dirty' && restoring.has(file.ino)) this.#notes.unsaved?.remove(file.place);
       else if (file.state !== 'stale-size' && file.known && active !== undefined) this.#restorable.push({ file, active });
@@ -74,8 +74,8 @@ export class NamespaceTakeover {
   }
 
   async #lose(file: UnsavedFile, active: ActiveInode | undefined): Promise<void> {
-    const row = await this.#parts.metadataStore.inode(file.ino);
-    if (row !== undefined) this.#parts.writeBack.lose(file, row, active);
+    const row = await this.#dependencies.metadataStore.inode(file.ino);
+    if (row !== undefined) this.#dependencies.writeBack.lose(file, row, active);
     this.#forget(file);
   }
 
@@ -83,8 +83,8 @@ export class NamespaceTakeover {
    * Drops a write up to `end` that the earlier daemon accepted and that cannot be repeated. The file's other unsaved changes go with it.
    */
   loseWrite(ino: Ino, end: number): void {
-    const active = this.#parts.activeInodes.get(ino);
-    if (active !== undefined) this.#parts.writeBack.lose({ cutOffset: Infinity, end, state: 'dirty' }, active.row, active);
+    const active = this.#dependencies.activeInodes.get(ino);
+    if (active !== undefined) this.#dependencies.writeBack.lose({ cutOffset: Infinity, end, state: 'dirty' }, active.row, active);
   }
 
   /** Removes the earlier daemon's records. This daemon has made its own where they still matter. */
@@ -115,7 +115,7 @@ export class NamespaceTakeover {
   /** @throws OperatingError if a page is missing or cannot be written */
   async #write(file: UnsavedFile, active: ActiveInode, cached: CachedContent): Promise<void> {
     const { ino, cutOffset, end, written, dates } = file;
-    const { files, writeBack } = this.#parts;
+    const { files, writeBack } = this.#dependencies;
     if (this.#notes.unsaved !== undefined) setState(this.#notes.unsaved, file, 'restoring');
     if (cutOffset < active.size) await files.truncate(ino, cutOffset, OURSELVES, undefined);
     for (const range of written) {

@@ -6,7 +6,7 @@
  * is freed like any other (I5), once no index backup needs it (I14). A crash at any point loses and strands nothing (I10).
  */
 import { Buffer } from 'node:buffer';
-import type { CoreParts } from '../inodes/core-parts.js';
+import type { CoreDependencies } from '../inodes/core-dependencies.js';
 import { assert, must } from '../../../base/assert.js';
 import type { BufferPool } from '../../../base/data/buffers.js';
 import type { BlobId } from '../../../base/data/ids.js';
@@ -25,7 +25,7 @@ import type { Meter } from '../usage/meter.js';
 import { locationOf, usersOf, type BlobUser } from './blob-users.js';
 
 export interface RewriterOptions extends Pick<
-  CoreParts,
+  CoreDependencies,
   'metadataStore' | 'storage' | 'writer' | 'kept' | 'activeInodes' | 'pins' | 'clock' | 'epoch' | 'newWriteBackId'
 > {
   readonly meter: Meter;

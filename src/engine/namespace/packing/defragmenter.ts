@@ -4,7 +4,7 @@
  * rewritten into one blob (pack-store.ts). File contents never change, and an extent that changes meanwhile is left alone.
  */
 import { Buffer } from 'node:buffer';
-import type { CoreParts } from '../inodes/core-parts.js';
+import type { CoreDependencies } from '../inodes/core-dependencies.js';
 import { OperatingError } from '../../../base/errors.js';
 import type { BlobId } from '../../../base/data/ids.js';
 import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
@@ -29,7 +29,7 @@ import {
   SHARED_BYTES_SHARE,
 } from '../limits.js';
 
-export interface DefragmenterOptions extends Pick<CoreParts, 'metadataStore' | 'storage' | 'space' | 'pins' | 'clock' | 'stopped'> {
+export interface DefragmenterOptions extends Pick<CoreDependencies, 'metadataStore' | 'storage' | 'space' | 'pins' | 'clock' | 'stopped'> {
   readonly packs: PackStore;
   /** Called between two steps. */
   readonly between: () => Promise<void>;

@@ -2,7 +2,7 @@
  * The packer's queue: the files that have a row in the packable table, and the search for their inline extents. Only the packer calls it,
  * one round at a time.
  */
-import type { CoreParts } from '../inodes/core-parts.js';
+import type { CoreDependencies } from '../inodes/core-dependencies.js';
 import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
 import type { Range, Row } from '../../../metadata/index/api/index-store.js';
 import { keyAfter } from '../../../metadata/index/kv/keys.js';
@@ -35,7 +35,7 @@ function packable(row: Row): Inline | undefined {
   return extent.kind === 'inline' && extent.bytes > PACK_EXTENT_BYTES_MIN ? { row, data: extent.data } : undefined;
 }
 
-export interface PackQueueOptions extends Pick<CoreParts, 'metadataStore' | 'storage' | 'space' | 'activeInodes' | 'clock'> {
+export interface PackQueueOptions extends Pick<CoreDependencies, 'metadataStore' | 'storage' | 'space' | 'activeInodes' | 'clock'> {
   /** Called when a search skips a file that is about to change, so that a later round looks at it again. */
   readonly onSkipped: () => void;
 }

@@ -6,7 +6,7 @@
  * Unless the caller allows it, a blob that lacks shards is dropped, so moved data is never less protected than before. File contents and
  * sizes never change, and a crash at any point loses and strands nothing.
  */
-import type { CoreParts } from '../inodes/core-parts.js';
+import type { CoreDependencies } from '../inodes/core-dependencies.js';
 import type { Awaitable } from '../../../base/async/awaitable.js';
 import { lengthOf } from '../../../base/data/bytes.js';
 import type { BlobId } from '../../../base/data/ids.js';
@@ -56,7 +56,7 @@ interface Piece {
 }
 
 export interface PackStoreOptions extends Pick<
-  CoreParts,
+  CoreDependencies,
   'metadataStore' | 'writer' | 'space' | 'kept' | 'activeInodes' | 'clock' | 'epoch' | 'newWriteBackId'
 > {
   /** Called when an extent of this inode that was found in the index has been packed. */

@@ -15,7 +15,7 @@ import { Mutex } from '../../../base/async/mutex.js';
 import { asOperatingError, isErrno } from '../../../base/errors.js';
 import type { Task } from '../../../base/tasks/task.js';
 import type { Need } from '../content/space.js';
-import type { CoreParts } from '../inodes/core-parts.js';
+import type { CoreDependencies } from '../inodes/core-dependencies.js';
 import {
   FREE_SHARE_OF_POOL,
   FREE_SHARE_OF_UNUSED,
@@ -30,7 +30,7 @@ import {
 import { BlobRewriter, LackingShards, type RewriterOptions, type Rewritten } from './blob-rewriter.js';
 import { type Group, SparseBlobs } from './sparse-blobs.js';
 
-export interface RepackerOptions extends RewriterOptions, Pick<CoreParts, 'space' | 'tasks' | 'stopped'> {}
+export interface RepackerOptions extends RewriterOptions, Pick<CoreDependencies, 'space' | 'tasks' | 'stopped'> {}
 
 /** The content that a rewrite has copied, and the space that it gains on the disks. */
 interface Gain {

@@ -9,7 +9,7 @@ import { keyAfter } from '../../../metadata/index/kv/keys.js';
 import { isUndecided, restoredEpoch, unverifiedLoansEpoch } from '../../../metadata/index/schema/pool-rows.js';
 import { type BlobUsage, parseSparseBlobKey, sparseBlobKey } from '../../../metadata/index/schema/usage-rows.js';
 import { ownUsesOf } from '../content/kept-blobs.js';
-import type { CoreParts } from '../inodes/core-parts.js';
+import type { CoreDependencies } from '../inodes/core-dependencies.js';
 import { CONVERT_EXTENTS_MAX, REPACK_EXAMINED_MAX, REPACK_RANKS, REPACK_RETRY_MS } from '../limits.js';
 import { diskBytesOf, rankOf, repackedBytesMin, storedBytesOf } from '../transactions/blob-usage.js';
 import { usageOf } from '../transactions/usage-change.js';
@@ -17,7 +17,7 @@ import type { Meter } from '../usage/meter.js';
 import { sourceOf, type Source } from './blob-rewriter.js';
 import { locationOf, unchangedUsers, usersOf } from './blob-users.js';
 
-export interface SparseBlobsOptions extends Pick<CoreParts, 'metadataStore' | 'storage' | 'clock'> {
+export interface SparseBlobsOptions extends Pick<CoreDependencies, 'metadataStore' | 'storage' | 'clock'> {
   readonly meter: Meter;
 }
 

@@ -6,7 +6,7 @@
  * An object may have no writer, because the pool did not record writers yet, or because it was migrated into a bucket without an owner. The
  * count for an S3 user makes that user the writer of such objects in the user's own buckets.
  */
-import type { CoreParts } from '../inodes/core-parts.js';
+import type { CoreDependencies } from '../inodes/core-dependencies.js';
 import type { Clock } from '../../../base/async/clock.js';
 import { orElse, refuse } from '../../../base/errors.js';
 import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
@@ -20,7 +20,7 @@ import type { MetadataTransaction } from '../transactions/metadata-transaction.j
 import { charged, isCounted, isCounting, ownersOf } from '../transactions/owner-quotas.js';
 import { limitOf, type QuotaLimits } from './quota-keeper.js';
 
-export interface OwnerQuotaKeeperOptions extends Pick<CoreParts, 'metadataStore' | 'tasks' | 'stopped'> {
+export interface OwnerQuotaKeeperOptions extends Pick<CoreDependencies, 'metadataStore' | 'tasks' | 'stopped'> {
   readonly clock: Pick<Clock, 'yield'>;
   /** Runs a transaction that needs the feature `owner-quotas`, and waits until it is durable. */
   readonly transact: <T>(body: (change: MetadataTransaction) => Promise<T>) => Promise<T>;

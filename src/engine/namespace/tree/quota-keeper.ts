@@ -9,7 +9,7 @@
  *   set ──▶ counting ──every directory below was walked──▶ active ──clear, or the directory goes──▶ clearing ──no inode is marked any more──▶ (gone)
  *               └──────────────────────────────clear───────────────────────────────────────────────────▲
  */
-import type { CoreParts } from '../inodes/core-parts.js';
+import type { CoreDependencies } from '../inodes/core-dependencies.js';
 import { attempt } from '../../../base/data/bytes.js';
 import type { Clock } from '../../../base/async/clock.js';
 import { CHANGE_STEP_ROWS } from '../../../base/limits.js';
@@ -44,7 +44,7 @@ export interface QuotaLimits {
   readonly bytesMax?: number | null | undefined;
 }
 
-export interface QuotaKeeperOptions extends Pick<CoreParts, 'metadataStore' | 'tasks' | 'stopped'> {
+export interface QuotaKeeperOptions extends Pick<CoreDependencies, 'metadataStore' | 'tasks' | 'stopped'> {
   readonly clock: Pick<Clock, 'yield'>;
   /** Assigns the parts of multipart uploads to their quotas. It follows all counting, and each start of the pool. */
   readonly assignParts: () => Promise<void>;

@@ -14,7 +14,7 @@ import { extentKey, parseExtentKey, parseNumberKey, tableRange, TABLES } from '.
 import { unmeasuredBlobKey, unmeasuredInodeKey } from '../../../metadata/index/schema/usage-rows.js';
 import { decodeNumber, encodeNumber } from '../../../metadata/index/schema/work-rows.js';
 import { extentOfRow } from '../content/content.js';
-import type { CoreParts } from '../inodes/core-parts.js';
+import type { CoreDependencies } from '../inodes/core-dependencies.js';
 import { CONVERT_SCAN_ROWS, MEASURE_DELAY_MS, MEASURE_SHARE, MEASURE_STEP_BLOBS } from '../limits.js';
 import { type Coverage, emptyCoverage } from '../transactions/blob-usage.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
@@ -22,7 +22,7 @@ import { usageOf } from '../transactions/usage-change.js';
 import { measure } from './back-references.js';
 import { Survey, type SurveyOptions } from './survey.js';
 
-export interface MeterOptions extends SurveyOptions, Pick<CoreParts, 'tasks'> {}
+export interface MeterOptions extends SurveyOptions, Pick<CoreDependencies, 'tasks'> {}
 
 export class Meter {
   readonly survey: Survey;

@@ -24,7 +24,7 @@ import {
   usageSurveyKey,
   usageSurveySchema,
 } from '../../../metadata/index/schema/usage-rows.js';
-import type { CoreParts } from '../inodes/core-parts.js';
+import type { CoreDependencies } from '../inodes/core-dependencies.js';
 import { CONVERT_SCAN_ROWS } from '../limits.js';
 import type { MetadataTransaction } from '../transactions/metadata-transaction.js';
 import { usageOf } from '../transactions/usage-change.js';
@@ -56,7 +56,7 @@ export function restartSurvey(change: MetadataTransaction, epoch: number): void 
   putMarker(change, { epoch, next: firstKeyOf(PHASES[0]) });
 }
 
-export interface SurveyOptions extends Pick<CoreParts, 'metadataStore' | 'clock' | 'epoch' | 'stopped'> {
+export interface SurveyOptions extends Pick<CoreDependencies, 'metadataStore' | 'clock' | 'epoch' | 'stopped'> {
   /** The epoch in which the log ended before this one began. By default the marker is trusted. */
   readonly previousEpoch?: number | undefined;
 }

@@ -3,7 +3,7 @@
  * the extents that the transaction has to write. It writes no extent itself.
  */
 import { Buffer } from 'node:buffer';
-import type { CoreParts } from '../inodes/core-parts.js';
+import type { CoreDependencies } from '../inodes/core-dependencies.js';
 import { assert } from '../../../base/assert.js';
 import { when, type Awaitable } from '../../../base/async/awaitable.js';
 import { allSettled, asOperatingError } from '../../../base/errors.js';
@@ -40,7 +40,7 @@ function packable(bytes: number): number {
   return bytes > PACK_EXTENT_BYTES_MIN ? bytes : 0;
 }
 
-export type CommitPlannerOptions = Pick<CoreParts, 'storage' | 'writer' | 'memory' | 'space'>;
+export type CommitPlannerOptions = Pick<CoreDependencies, 'storage' | 'writer' | 'memory' | 'space'>;
 
 export class CommitPlanner {
   readonly #options: CommitPlannerOptions;

@@ -8,7 +8,7 @@
  *   frozen ───────all data stored────────▶ prepared ──transaction──▶ committed
  *      └────────────any failure──────────────┴──▶ poisoned
  */
-import type { CoreParts } from '../inodes/core-parts.js';
+import type { CoreDependencies } from '../inodes/core-dependencies.js';
 import { assert, must } from '../../../base/assert.js';
 import { when, type Awaitable } from '../../../base/async/awaitable.js';
 import { asOperatingError } from '../../../base/errors.js';
@@ -70,7 +70,7 @@ interface Step {
   inline: number[];
 }
 
-export interface CommitterOptions extends Pick<CoreParts, 'metadataStore' | 'storage' | 'writer' | 'memory' | 'space'> {
+export interface CommitterOptions extends Pick<CoreDependencies, 'metadataStore' | 'storage' | 'writer' | 'memory' | 'space'> {
   /** Used to yield between the steps of a long commit. */
   readonly clock: Pick<Clock, 'yield'>;
   readonly writeBack: WriteBack;

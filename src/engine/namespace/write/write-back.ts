@@ -9,7 +9,7 @@
  *                └──────────────────commit──────────────────▶ extents
  */
 import { Buffer } from 'node:buffer';
-import type { CoreParts } from '../inodes/core-parts.js';
+import type { CoreDependencies } from '../inodes/core-dependencies.js';
 import { when, type Awaitable } from '../../../base/async/awaitable.js';
 import { makeBlobId } from '../../../base/data/ids.js';
 import type { Time } from '../../../base/async/clock.js';
@@ -32,7 +32,7 @@ import type { Unsaved } from '../inodes/unsaved.js';
 import { FILE_BYTES_MAX, WRITE_BUFFER_RANGES_MAX } from '../limits.js';
 
 export interface WriteBackOptions extends Pick<
-  CoreParts,
+  CoreDependencies,
   'metadataStore' | 'writer' | 'memory' | 'space' | 'clock' | 'log' | 'epoch' | 'tasks'
 > {
   readonly onInvalidate: (ino: Ino) => void;

@@ -1,5 +1,5 @@
 /** The outbox of one pool. It installs the hook that raises events, and runs the sweep that raises the delayed ones. */
-import type { NamespaceParts } from '../../namespace/parts.js';
+import type { NamespaceDependencies } from '../../namespace/dependencies.js';
 import type { Awaitable } from '../../../base/async/awaitable.js';
 import type { Cancel } from '../../../base/async/clock.js';
 import { asOperatingError, type OperatingError, refuse } from '../../../base/errors.js';
@@ -32,7 +32,7 @@ import { TargetQueues } from './target-queues.js';
 import { Walks } from './walks.js';
 import { WrittenFiles } from './written-files.js';
 
-export interface PoolOutboxOptions extends Pick<NamespaceParts, 'metadataStore' | 'activeInodes' | 'clock' | 'tasks' | 'stopped'> {
+export interface PoolOutboxOptions extends Pick<NamespaceDependencies, 'metadataStore' | 'activeInodes' | 'clock' | 'tasks' | 'stopped'> {
   readonly nodesKnow: ((feature: 'event-metadata') => Promise<boolean>) | undefined;
   /** The object store is created after the outbox. */
   readonly objects: () => { readonly changes: ObjectChanges; readonly buckets: BucketStore };

@@ -8,7 +8,7 @@ import type { Loan } from '../../../base/data/location.js';
 import { decodeLoan, encodeLoan, usedKey } from '../../../metadata/index/schema/blob-rows.js';
 import { decodeLocation } from '../../../data/storage/format/location-codec.js';
 import { LOAN_STEP_BLOBS } from '../limits.js';
-import { readable, type Link, type LoanParts } from './parts.js';
+import { readable, type Link, type LoanDependencies } from './dependencies.js';
 import type { BlobSource } from '../../../data/storage/api/direct.js';
 
 export class BorrowedReads {
@@ -16,7 +16,7 @@ export class BorrowedReads {
   readonly #hints = new Map<BlobId, Uint8Array>();
 
   constructor(
-    private readonly parts: LoanParts,
+    private readonly dependencies: LoanDependencies,
     private readonly link: Link,
   ) {}
 
@@ -37,11 +37,11 @@ export class BorrowedReads {
   }
 
   async saveHints(): Promise<void> {
-    const { metadataStore } = this.parts;
+    const { metadataStore } = this.dependencies;
     if (this.#hints.size === 0) return;
     await metadataStore.change(async (change) => {
       for (const [local, hint] of this.#hints) {
-        const loan = readable(this.parts, await change.get(usedKey(local)), decodeLoan);
+        const loan = readable(this.dependencies, await change.get(usedKey(local)), decodeLoan);
         if (loan !== undefined) change.put(usedKey(local), encodeLoan({ ...loan, hint }));
         change.onCommit(() => {
           this.#hints.delete(local);

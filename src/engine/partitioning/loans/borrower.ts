@@ -30,7 +30,7 @@ import type { BlobOrigin, Claim, LoanRequest, Statement } from '../../namespace/
 import { LOAN_STEP_BLOBS } from '../limits.js';
 import { borrowedRow } from '../../namespace/transactions/locations.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
-import { readable, requireLoans, type Link, type LoanParts } from './parts.js';
+import { readable, requireLoans, type Link, type LoanDependencies } from './dependencies.js';
 
 const lastSeen = ({ hint }: Claim): Location | undefined => attempt(() => decodeLocation(hint));
 
@@ -41,7 +41,7 @@ export class Borrower {
   #counter = 0;
 
   constructor(
-    private readonly parts: LoanParts,
+    private readonly dependencies: LoanDependencies,
     private readonly link: Link,
   ) {}
 
@@ -53,7 +53,7 @@ export class Borrower {
 
   /** The caller holds the lender's lock. A request rests only on durable rows, so the next leader agrees with it. */
   async #request(claims: readonly Claim[], returns: readonly BlobId[]): Promise<LoanRequest> {
-    const { metadataStore, epoch, checkWritable } = this.parts;
+    const { metadataStore, epoch, checkWritable } = this.dependencies;
     checkWritable();
     await metadataStore.index.durable();
     return { borrower: this.link.peers.partition, serial: makeBlobId(epoch, this.#counter++), claims, returns };
@@ -61,12 +61,12 @@ export class Borrower {
 
   /** Borrows at most LOAN_STEP_BLOBS blobs, and stages them for a write-back. Returns their local ids, by the lender's. */
   async borrow(lender: number, origins: readonly BlobOrigin[], writeBackId: number): Promise<Map<BlobId, BlobId>> {
-    await requireLoans(this.parts);
-    const { m } = this.parts.metadataStore.classes.get();
+    await requireLoans(this.dependencies);
+    const { m } = this.dependencies.metadataStore.classes.get();
     // Only a partition that uses classes converts data.
-    if (origins.some((origin) => (lastSeen(origin)?.m ?? m) < m)) await this.parts.classes.recordStandard();
+    if (origins.some((origin) => (lastSeen(origin)?.m ?? m) < m)) await this.dependencies.classes.recordStandard();
     return this.#locked(lender, async () => {
-      const { value } = await this.parts.metadataStore.change(async (change) => {
+      const { value } = await this.dependencies.metadataStore.change(async (change) => {
         const local = new Map<BlobId, BlobId>();
         for (const origin of origins) local.set(origin.blob, await this.#stage(change, origin, writeBackId));
         return local;
@@ -78,10 +78,10 @@ export class Borrower {
   }
 
   async #stage(change: MetadataTransaction, origin: BlobOrigin, writeBackId: number): Promise<BlobId> {
-    const { classes, locations } = this.parts.metadataStore;
+    const { classes, locations } = this.dependencies.metadataStore;
     const idKey = borrowedIdKey(origin.lender, origin.blob);
     const known = await change.get(idKey);
-    const local = known === undefined ? FIRST_BORROWED + makeBlobId(this.parts.epoch, this.#counter++) : decodeNumber(known);
+    const local = known === undefined ? FIRST_BORROWED + makeBlobId(this.dependencies.epoch, this.#counter++) : decodeNumber(known);
     const stagedKey = stagedBlobKey(writeBackId, local);
     if ((await change.get(usedKey(local))) === undefined) {
       const storageClass = classes.numberOf(origin.className) ?? 0;
@@ -107,9 +107,9 @@ export class Borrower {
   /** Records that a lender cannot read these blobs of its own. */
   async markLost(lender: number, blobs: readonly BlobId[]): Promise<void> {
     if (blobs.length === 0) return;
-    await this.parts.metadataStore.change(async (change) => {
+    await this.dependencies.metadataStore.change(async (change) => {
       for (const blob of blobs) {
-        const local = readable(this.parts, await change.get(borrowedIdKey(lender, blob)), decodeNumber);
+        const local = readable(this.dependencies, await change.get(borrowedIdKey(lender, blob)), decodeNumber);
         if (local !== undefined && (await change.get(borrowedKey('lost', local))) === undefined)
           change.put(borrowedKey('lost', local), encodeNumber(0));
       }
@@ -118,13 +118,13 @@ export class Borrower {
 
   /** Returns the loans that nothing refers to. A newer index may still need them while a recovery is undecided (I14). */
   async returnUnused(): Promise<void> {
-    const { metadataStore, clock } = this.parts;
+    const { metadataStore, clock } = this.dependencies;
     if (await isUndecided(metadataStore.index)) return;
     const failures = new Map<number, OperatingError>();
     for await (const rows of pages(metadataStore.index, borrowedRange('returning', LOAN_STEP_BLOBS), clock)) {
       const byLender = new Map<number, Map<BlobId, BlobId>>();
       for (const { key, value } of rows) {
-        const loan = readable(this.parts, value, decodeLoan);
+        const loan = readable(this.dependencies, value, decodeLoan);
         if (loan === undefined || failures.has(loan.lender)) continue;
         byLender.set(loan.lender, (byLender.get(loan.lender) ?? new Map<BlobId, BlobId>()).set(parseLoanKey(key)[1], loan.blob));
       }
@@ -139,7 +139,7 @@ export class Borrower {
 
   /** @param blobs the lender's ids, by the local ones */
   async #return(lender: number, blobs: Map<BlobId, BlobId>): Promise<void> {
-    const { metadataStore, pins } = this.parts;
+    const { metadataStore, pins } = this.dependencies;
     const { index, locations } = metadataStore;
     // Under the store's lock, readers already know of the change that dropped the last reference (I5).
     await metadataStore.exclusively(async () => {
@@ -162,14 +162,14 @@ export class Borrower {
   }
 
   async #statement(lender: number, after: BlobId): Promise<Statement> {
-    const { index } = this.parts.metadataStore;
+    const { index } = this.dependencies.metadataStore;
     const claims: Claim[] = [];
     for (const { key, value } of await index.scan({
       ...borrowedIdRange(lender, LOAN_STEP_BLOBS),
       start: borrowedIdKey(lender, after + 1),
     })) {
-      const local = readable(this.parts, value, decodeNumber);
-      const loan = local === undefined ? undefined : readable(this.parts, await borrowedRow(index, local), decodeLoan);
+      const local = readable(this.dependencies, value, decodeNumber);
+      const loan = local === undefined ? undefined : readable(this.dependencies, await borrowedRow(index, local), decodeLoan);
       claims.push({ blob: parseLoanKey(key)[1], hint: loan?.hint ?? new Uint8Array() });
     }
     const last = claims[LOAN_STEP_BLOBS - 1]?.blob;

@@ -20,7 +20,7 @@ import type { Claim, LoanRequest, LentData } from '../../namespace/api/loans.js'
 import { LOAN_STEP_BLOBS } from '../limits.js';
 import { endangeredShards } from '../../namespace/transactions/locations.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
-import { readable, requireLoans, type LoanParts } from './parts.js';
+import { readable, requireLoans, type LoanDependencies } from './dependencies.js';
 import type { StoredBlob } from '../../../data/storage/api/storage.js';
 
 type Forgotten = ReadonlyMap<BlobId, StoredBlob>;
@@ -29,13 +29,13 @@ export class Lender {
   /** Is called when the search for stranded records must run again. */
   onRecordsChanged: () => void = () => undefined;
 
-  constructor(private readonly parts: LoanParts) {}
+  constructor(private readonly dependencies: LoanDependencies) {}
 
   /** See `LoanService`. @throws OperatingError EAGAIN if a later request has overtaken this one */
   async update(request: LoanRequest): Promise<BlobId[]> {
     const { borrower, claims, returns } = request;
-    if (claims.length + returns.length === 0 && !this.parts.metadataStore.features.has('loans')) return [];
-    await requireLoans(this.parts);
+    if (claims.length + returns.length === 0 && !this.dependencies.metadataStore.features.has('loans')) return [];
+    await requireLoans(this.dependencies);
     const forgotten = await this.findForgotten(claims);
     const missing = await this.#fenced(request, async (change) => {
       const absent: BlobId[] = [];
@@ -44,13 +44,13 @@ export class Lender {
       return absent;
     });
     await this.#releaseUnclaimed(request);
-    await this.parts.metadataStore.index.durable();
+    await this.dependencies.metadataStore.index.durable();
     return missing;
   }
 
   /** Examines the claimed blobs that have no row, but that a recovery keeps from being freed (I14). */
   async findForgotten(claims: readonly Claim[]): Promise<Forgotten> {
-    const { metadataStore, storage } = this.parts;
+    const { metadataStore, storage } = this.dependencies;
     const { index } = metadataStore;
     const epoch = await unverifiedLoansEpoch(index);
     const found = new Map<BlobId, StoredBlob>();
@@ -65,7 +65,7 @@ export class Lender {
   }
 
   #locationIn(row: Buffer | undefined): Location | undefined {
-    return readable(this.parts, row, (value) => decodeLocation(decodeLocationRow(value)));
+    return readable(this.dependencies, row, (value) => decodeLocation(decodeLocationRow(value)));
   }
 
   /** Writes a row that holds a reference to a blob of this partition, unless it exists. Returns false if the blob is gone. */
@@ -95,7 +95,7 @@ export class Lender {
   async #releaseUnclaimed(request: LoanRequest): Promise<void> {
     const { borrower, claims, only } = request;
     if (only === undefined) return;
-    const { metadataStore, clock } = this.parts;
+    const { metadataStore, clock } = this.dependencies;
     const claimed = new Set(claims.map(({ blob }) => blob));
     const table = tableRange(TABLES.lent, LOAN_STEP_BLOBS);
     const range = { ...table, start: lentKey(only.after + 1, 0), end: only.last === undefined ? table.end : lentKey(only.last + 1, 0) };
@@ -108,8 +108,8 @@ export class Lender {
 
   /** The transaction always writes, so a replaced leader cannot make it durable. */
   async #fenced<T>({ borrower, serial }: LoanRequest, body: (change: MetadataTransaction) => Promise<T>): Promise<T> {
-    const { value } = await this.parts.metadataStore.change(async (change) => {
-      const highest = readable(this.parts, await change.get(loanFenceKey(borrower)), decodeNumber) ?? 0;
+    const { value } = await this.dependencies.metadataStore.change(async (change) => {
+      const highest = readable(this.dependencies, await change.get(loanFenceKey(borrower)), decodeNumber) ?? 0;
       if (serial < highest) refuse('EAGAIN', `partition ${borrower} has changed its loans since this request`);
       change.put(loanFenceKey(borrower), encodeNumber(serial));
       return body(change);
@@ -119,7 +119,7 @@ export class Lender {
 
   /** @throws OperatingError EIO */
   read(blob: BlobId, offset: number, bytes: number): Promise<LentData> {
-    const { metadataStore, storage, pins } = this.parts;
+    const { metadataStore, storage, pins } = this.dependencies;
     return pins.with(blob, async () => {
       const location = await metadataStore.locations.find(blob);
       if (location === undefined || location.loan !== undefined) refuse('EIO', `the partition that stored blob ${blob} no longer has it`);

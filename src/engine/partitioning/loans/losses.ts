@@ -22,7 +22,7 @@ import { lostBorrowed } from '../../namespace/content/known-losses.js';
 import { LOAN_STEP_BLOBS } from '../limits.js';
 import { LOST_LOANS_MAX } from '../../namespace/limits.js';
 import type { Borrower } from './borrower.js';
-import { forEachPartition, readable, type Link, type LoanParts } from './parts.js';
+import { forEachPartition, readable, type Link, type LoanDependencies } from './dependencies.js';
 
 /** Returns the partitions from which an index borrows. */
 async function lendersOf(index: Pick<IndexStore, 'scan'>): Promise<number[]> {
@@ -38,20 +38,20 @@ export class Losses {
   #asking: Promise<number | undefined> | undefined;
 
   constructor(
-    private readonly parts: LoanParts,
+    private readonly dependencies: LoanDependencies,
     private readonly link: Link,
     private readonly borrower: Borrower,
   ) {}
 
   /** Brings the marks up to date with what the lenders know. @throws OperatingError */
   async refresh(): Promise<void> {
-    const { link, parts } = this;
-    const { metadataStore, clock } = parts;
+    const { link, dependencies } = this;
+    const { metadataStore, clock } = dependencies;
     const { index } = metadataStore;
     if (!link.isConnected) return;
     const marked: { local: BlobId; lender: number; blob: BlobId }[] = [];
     for (const local of await lostBorrowed(index, clock)) {
-      const loan = readable(parts, await index.get(usedKey(local)), decodeLoan);
+      const loan = readable(dependencies, await index.get(usedKey(local)), decodeLoan);
       if (loan !== undefined) marked.push({ ...loan, local });
     }
     await forEachPartition(await lendersOf(index), async (lender) => {
@@ -67,9 +67,9 @@ export class Losses {
 
   /** Asks the lenders for the most shards that a borrowed blob lacks. Resolves with undefined if one cannot tell. */
   lackOfBorrowed(): Promise<number | undefined> {
-    const { link, parts } = this;
+    const { link, dependencies } = this;
     const ask = async (): Promise<number> => {
-      const lenders = await lendersOf(parts.metadataStore.index);
+      const lenders = await lendersOf(dependencies.metadataStore.index);
       return Math.max(0, ...(await Promise.all(lenders.map(async (lender) => link.call(lender, 'lacking', link.peers.partition)))));
     };
     this.#asking ??= ask()
@@ -80,11 +80,11 @@ return this.#asking;
 
   /** See `LoanService.lacking`. */
   async lackOfLent(borrower: number): Promise<number> {
-    const { metadataStore, clock } = this.parts;
+    const { metadataStore, clock } = this.dependencies;
     let most = 0;
     for await (const rows of pages(metadataStore.index, tableRange(TABLES.endangered, LOAN_STEP_BLOBS), clock))
       for (const { key, value } of rows) {
-        const [blob, bad = []] = [readable(this.parts, key, parseBlobKey), readable(this.parts, value, decodeEndangered)];
+        const [blob, bad = []] = [readable(this.dependencies, key, parseBlobKey), readable(this.dependencies, value, decodeEndangered)];
         if (blob !== undefined && bad.length > most && (await borrowersOf(metadataStore.index, blob)).includes(borrower)) most = bad.length;
       }
     return most;
@@ -92,11 +92,11 @@ return this.#asking;
 
   /** Returns the lent blobs that are known to be lost, by borrower, at most LOST_LOANS_MAX for each. */
   async lent(): Promise<Map<number, BlobId[]>> {
-    const { metadataStore, clock } = this.parts;
+    const { metadataStore, clock } = this.dependencies;
     const lost = new Map<number, BlobId[]>();
     if (!metadataStore.features.has('loans')) return lost;
     for await (const rows of pages(metadataStore.index, tableRange(TABLES.endangered, LOAN_STEP_BLOBS), clock))
-      for (const blob of rows.flatMap(({ key }) => readable(this.parts, key, parseBlobKey) ?? []))
+      for (const blob of rows.flatMap(({ key }) => readable(this.dependencies, key, parseBlobKey) ?? []))
         for (const borrower of await borrowersOf(metadataStore.index, blob)) {
           const own = lost.get(borrower) ?? [];
           if (own.length < LOST_LOANS_MAX && (await this.#isLost(blob, undefined))) lost.set(borrower, [...own, blob]);
@@ -107,25 +107,25 @@ return this.#asking;
   /** See `LoanService`. */
   async examine({ blobs, depth }: Parameters<LoanService['examine']>[0]): Promise<BlobId[]> {
     const lost: BlobId[] = [];
-    for (const blob of blobs) if (await this.parts.pins.with(blob, () => this.#isLost(blob, depth))) lost.push(blob);
+    for (const blob of blobs) if (await this.dependencies.pins.with(blob, () => this.#isLost(blob, depth))) lost.push(blob);
     return lost;
   }
 
   async #isLost(blob: BlobId, depth: 'headers' | 'frames' | undefined): Promise<boolean> {
-    const { parts } = this;
-    const { index } = parts.metadataStore;
-    const location = readable(parts, await index.get(blobKey(blob)), locationOfRow);
+    const { dependencies } = this;
+    const { index } = dependencies.metadataStore;
+    const location = readable(dependencies, await index.get(blobKey(blob)), locationOfRow);
     if (location === undefined || location.inconsistent === true) return true;
-    const recorded = readable(parts, await index.get(endangeredKey(blob)), decodeEndangered) ?? [];
-    const found = depth === undefined ? [] : await parts.storage.inspect(location, depth);
+    const recorded = readable(dependencies, await index.get(endangeredKey(blob)), decodeEndangered) ?? [];
+    const found = depth === undefined ? [] : await dependencies.storage.inspect(location, depth);
     const bad = new Set([...missingShards(location), ...recorded, ...found.map(({ shard }) => shard)]);
-    if (bad.size > location.m) return !(await parts.storage.isReadable(location, depth !== undefined));
-    return depth === 'frames' && (await parts.storage.alteredShards(location)) === undefined;
+    if (bad.size > location.m) return !(await dependencies.storage.isReadable(location, depth !== undefined));
+    return depth === 'frames' && (await dependencies.storage.alteredShards(location)) === undefined;
   }
 
   /** See `LoanService`. A damaged row can be repaired, so it is an error and no loss. */
   async prove(blob: BlobId): Promise<Loss> {
-    const { metadataStore, pins } = this.parts;
+    const { metadataStore, pins } = this.dependencies;
     const { partition, proveLoss } = this.link.peers;
     if (blobEpoch(blob) < (await unverifiedLoansEpoch(metadataStore.index)))
       throw new OperatingError('EBUSY', `partition ${partition} stores the data, and has not finished its recovery`, {

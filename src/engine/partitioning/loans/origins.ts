@@ -7,16 +7,16 @@ import { encodeNumber } from '../../../metadata/index/schema/work-rows.js';
 import { encodeLocation } from '../../../data/storage/format/location-codec.js';
 import type { BlobOrigin } from '../../namespace/api/loans.js';
 import { LOAN_STEP_BLOBS } from '../limits.js';
-import type { LoanParts } from './parts.js';
+import type { LoanDependencies } from './dependencies.js';
 
 /** A blob whose row is damaged or missing has an origin too, without a hint. @param self the number of this partition */
-export async function originOf(parts: LoanParts, self: number, id: BlobId): Promise<BlobOrigin> {
-  const { metadataStore } = parts;
+export async function originOf(dependencies: LoanDependencies, self: number, id: BlobId): Promise<BlobOrigin> {
+  const { metadataStore } = dependencies;
   const { classes, locations } = metadataStore;
   const location = await locations.find(id).catch((error: unknown) => metadataStore.skipDamaged(`blob ${id}`, error));
   const className = classes.nameOf(location?.storageClass);
   if (location === undefined) {
-    const [lender, blob] = (isBorrowed(id) ? await searchIds(parts, id) : undefined) ?? [self, id];
+    const [lender, blob] = (isBorrowed(id) ? await searchIds(dependencies, id) : undefined) ?? [self, id];
     return { lender, blob, hint: new Uint8Array(), className, matchesClass: true };
   }
   const { lender, blob, hint } = location.loan ?? { lender: self, blob: id, hint: encodeLocation(location) };
@@ -24,7 +24,7 @@ export async function originOf(parts: LoanParts, self: number, id: BlobId): Prom
 }
 
 /** Returns the lender of a borrowed blob and its id there. */
-async function searchIds({ metadataStore, clock }: LoanParts, local: BlobId): Promise<[number, BlobId] | undefined> {
+async function searchIds({ metadataStore, clock }: LoanDependencies, local: BlobId): Promise<[number, BlobId] | undefined> {
   const wanted = encodeNumber(local);
   for await (const rows of pages(metadataStore.index, tableRange(TABLES.borrowedId, LOAN_STEP_BLOBS), clock))
     for (const { key, value } of rows) if (value.equals(wanted)) return parseLoanKey(key);

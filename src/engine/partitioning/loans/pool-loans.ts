@@ -16,7 +16,7 @@ import type { MetadataTransaction } from '../../namespace/transactions/metadata-
 import { Borrower } from './borrower.js';
 import { Lender } from './lender.js';
 import { originOf } from './origins.js';
-import { Link, type LoanParts } from './parts.js';
+import { Link, type LoanDependencies } from './dependencies.js';
 import { Reconciler } from './reconciler.js';
 import { Losses } from './losses.js';
 import { BorrowedReads } from './borrowed-reads.js';
@@ -38,18 +38,18 @@ export class PoolLoans implements Loans {
   readonly #unreleased = new Set<number>();
   #pollAtMs = -Infinity;
 
-  constructor(private readonly parts: LoanParts) {
-    const { metadataStore } = parts;
+  constructor(private readonly dependencies: LoanDependencies) {
+    const { metadataStore } = dependencies;
     const link = this.#link;
-    this.#lender = new Lender(parts);
-    this.#borrower = new Borrower(parts, link);
-    this.#reconciler = new Reconciler(parts, link, this.#lender, this.#borrower);
-    this.#reads = new BorrowedReads(parts, link);
-    this.losses = new Losses(parts, link, this.#borrower);
-    const uses = new SharedUses(parts, link);
-    const sharedSpace = new SharedSpace(parts, link);
+    this.#lender = new Lender(dependencies);
+    this.#borrower = new Borrower(dependencies, link);
+    this.#reconciler = new Reconciler(dependencies, link, this.#lender, this.#borrower);
+    this.#reads = new BorrowedReads(dependencies, link);
+    this.losses = new Losses(dependencies, link, this.#borrower);
+    const uses = new SharedUses(dependencies, link);
+    const sharedSpace = new SharedSpace(dependencies, link);
     this.service = {
-      origins: async (blobs) => Promise.all(blobs.map((blob) => originOf(parts, link.peers.partition, blob))),
+      origins: async (blobs) => Promise.all(blobs.map((blob) => originOf(dependencies, link.peers.partition, blob))),
       update: (request) => this.#lender.update(request),
       statement: ({ lender, after }) => this.#borrower.statement(lender, after),
       isUndecided: () => isUndecided(metadataStore.index),
@@ -61,7 +61,7 @@ export class PoolLoans implements Loans {
       uses: ({ lender, blob }) => uses.here(lender, blob),
       reclaim: () => sharedSpace.reclaimHere(),
     };
-    parts.space.othersReclaimer = () => sharedSpace.reclaimElsewhere();
+    dependencies.space.othersReclaimer = () => sharedSpace.reclaimElsewhere();
     metadataStore.locations.others = {
       read: (...range) => this.#reads.read(...range),
       sourceOf: (local, loan) => this.#reads.sourceOf(local, loan),
@@ -91,7 +91,7 @@ export class PoolLoans implements Loans {
   /** Calls `settle` regularly from now on. */
   start(): void {
     const what = 'the settling of loans with other partitions';
-    this.#task = this.parts.tasks.add({ name: 'loans', what, effect: 'writes', everyMs: LOAN_ROUND_MS, step: () => this.settle() });
+    this.#task = this.dependencies.tasks.add({ name: 'loans', what, effect: 'writes', everyMs: LOAN_ROUND_MS, step: () => this.settle() });
     this.#task.start();
   }
 
@@ -112,15 +112,15 @@ export class PoolLoans implements Loans {
   }
 
   #begin(change: MetadataTransaction): number {
-    const writeBackId = this.parts.newWriteBackId();
-    change.put(writeBackKey(writeBackId), encodeWriteBack({ session: this.parts.epoch, ino: 0 }));
+    const writeBackId = this.dependencies.newWriteBackId();
+    change.put(writeBackKey(writeBackId), encodeWriteBack({ session: this.dependencies.epoch, ino: 0 }));
     return writeBackId;
   }
 
   async #release(writeBackId: number): Promise<void> {
     try {
       // The next daemon releases what is held when this one closes.
-      if (!this.parts.stopped()) await abortWriteBack(this.parts.metadataStore, writeBackId, this.parts.clock);
+      if (!this.dependencies.stopped()) await abortWriteBack(this.dependencies.metadataStore, writeBackId, this.dependencies.clock);
       this.#unreleased.delete(writeBackId);
     } catch (error) {
       asOperatingError(error);
@@ -134,8 +134,8 @@ const lenders = new Set<number>();
 const ids = [...new Set(blobs)];
     if (ids.length === 0) return { local, lenders, close: () => Promise.resolve() };
     const { partition } = this.#link.peers;
-    this.parts.checkWritable();
-    const { value: writeBackId } = await this.parts.metadataStore.change((change) => this.#begin(change));
+    this.dependencies.checkWritable();
+    const { value: writeBackId } = await this.dependencies.metadataStore.change((change) => this.#begin(change));
     try {
       while (ids.length > 0) {
         const step = ids.splice(0, LOAN_STEP_BLOBS);
@@ -158,7 +158,7 @@ const ids = [...new Set(blobs)];
   /** Stages blobs of this partition. One that is gone needs a row for its extents, so it is borrowed. Returns the local ids of those. */
   async #takeBack(origins: readonly BlobOrigin[], writeBackId: number): Promise<Map<BlobId, BlobId>> {
     const forgotten = await this.#lender.findForgotten(origins);
-    const { value: gone } = await this.parts.metadataStore.change(async (change) => {
+    const { value: gone } = await this.dependencies.metadataStore.change(async (change) => {
       const absent: BlobOrigin[] = [];
       for (const origin of origins)
         if (!(await this.#lender.refer(change, stagedBlobKey(writeBackId, origin.blob), origin.blob, forgotten))) absent.push(origin);
@@ -170,8 +170,8 @@ const ids = [...new Set(blobs)];
   /** Does one round of the background work. @throws OperatingError */
   settle(): Promise<void> {
     return this.#rounds.enqueue(async () => {
-      const { metadataStore, clock } = this.parts;
-      if (this.parts.readOnly || !metadataStore.index.writable) return;
+      const { metadataStore, clock } = this.dependencies;
+      if (this.dependencies.readOnly || !metadataStore.index.writable) return;
       for (const writeBackId of [...this.#unreleased]) await this.#release(writeBackId);
       const work = [this.#reconciler.asLender(), this.#reconciler.asBorrower(), this.#borrower.returnUnused(), this.#reads.saveHints()];
       if (clock.monotonicMs() >= this.#pollAtMs) {

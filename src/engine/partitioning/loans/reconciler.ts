@@ -6,7 +6,7 @@ import type { BlobId } from '../../../base/data/ids.js';
 import { isUndecided, unstatedLoansKey, unverifiedLoansKey } from '../../../metadata/index/schema/pool-rows.js';
 import type { Borrower } from './borrower.js';
 import type { Lender } from './lender.js';
-import { forEachPartition, type Link, type LoanParts } from './parts.js';
+import { forEachPartition, type Link, type LoanDependencies } from './dependencies.js';
 import type { Statement } from '../../namespace/api/loans.js';
 
 /** The partitions with which a whole statement has been exchanged, and whether its borrower had decided. */
@@ -17,7 +17,7 @@ export class Reconciler {
   readonly #sent: Exchanged = new Map();
 
   constructor(
-    private readonly parts: LoanParts,
+    private readonly dependencies: LoanDependencies,
     private readonly link: Link,
     private readonly lender: Lender,
     private readonly borrower: Borrower,
@@ -38,7 +38,7 @@ export class Reconciler {
   }
 
   async asBorrower(): Promise<void> {
-    const waits = (): Promise<boolean> => isUndecided(this.parts.metadataStore.index);
+    const waits = (): Promise<boolean> => isUndecided(this.dependencies.metadataStore.index);
     await this.#exchange(unstatedLoansKey(), this.#sent, waits, (lender) => this.borrower.state(lender));
   }
 
@@ -49,7 +49,7 @@ export class Reconciler {
     waits: (partition: number) => Promise<boolean>,
     exchange: (partition: number) => Promise<void>,
   ): Promise<boolean> {
-    const { metadataStore } = this.parts;
+    const { metadataStore } = this.dependencies;
     if ((await metadataStore.index.get(marker)) === undefined) return false;
     const open = (): number[] => this.link.others.filter((partition) => done.get(partition) !== 'decided');
     await forEachPartition(open(), async (partition) => {

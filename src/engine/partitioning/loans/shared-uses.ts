@@ -9,7 +9,7 @@ import { borrowersOf, usesOf } from '../../namespace/content/kept-blobs.js';
 import { coveredBytes } from '../../namespace/transactions/blob-usage.js';
 import { backReferencesOf, rangeOf } from '../../namespace/usage/back-references.js';
 import { LOAN_POLL_MS } from '../limits.js';
-import type { Link, LoanParts } from './parts.js';
+import type { Link, LoanDependencies } from './dependencies.js';
 
 const bytesOf = ({ extents, bytes }: BlobUses): number => bytes ?? (extents === 0 ? 0 : Infinity);
 
@@ -18,27 +18,27 @@ export class SharedUses {
   #notBeforeMs = -Infinity;
 
   constructor(
-    private readonly parts: LoanParts,
+    private readonly dependencies: LoanDependencies,
     private readonly link: Link,
   ) {}
 
   /** See `LoanService`. */
   async here(lender: number, blob: BlobId): ReturnType<LoanService['uses']> {
-    const { index } = this.parts.metadataStore;
+    const { index } = this.dependencies.metadataStore;
     const row = await index.get(borrowedIdKey(lender, blob));
     const id = lender === this.link.peers.partition ? blob : row && decodeNumber(row);
     if (id === undefined || (await index.get(usedKey(id))) === undefined) return { extents: 0, bytes: 0, borrowers: [] };
     const borrowers = await borrowersOf(index, id);
     const extents = (await usesOf(index, id)) - borrowers.length;
-    const references = await backReferencesOf(index, id, this.parts.clock);
+    const references = await backReferencesOf(index, id, this.dependencies.clock);
     // Some back references may be missing, or an upload may be about to add extents.
     return references.length < extents ? { extents, borrowers } : { extents, bytes: coveredBytes(references.map(rangeOf)).once, borrowers };
   }
 
   /** Returns Infinity if a partition cannot be asked. */
   async elsewhere(location: Location): Promise<number> {
-    const { link, parts } = this;
-    if (parts.clock.monotonicMs() < this.#notBeforeMs) return Infinity;
+    const { link, dependencies } = this;
+    if (dependencies.clock.monotonicMs() < this.#notBeforeMs) return Infinity;
     try {
       const self = link.peers.partition;
       const { lender, blob } = location.loan ?? { lender: self, blob: location.blob };
@@ -47,8 +47,8 @@ export class SharedUses {
       for (const borrower of lent.borrowers) if (borrower !== self) sum += bytesOf(await link.call(borrower, 'uses', { lender, blob }));
       return sum;
     } catch (error) {
-      parts.log('info', `shared packs are not repacked now: ${asOperatingError(error).message}`);
-      this.#notBeforeMs = parts.clock.monotonicMs() + LOAN_POLL_MS;
+      dependencies.log('info', `shared packs are not repacked now: ${asOperatingError(error).message}`);
+      this.#notBeforeMs = dependencies.clock.monotonicMs() + LOAN_POLL_MS;
       return Infinity;
     }
   }

@@ -6,7 +6,7 @@ import { toBytes } from '../../objects/keys.js';
 import { ancestry } from '../../history/mirrors/admission.js';
 import { isRetained } from '../../history/mirrors/mirror-locks.js';
 import { rowAt } from '../../history/mirrors/tree-states.js';
-import type { RangeParts } from './parts.js';
+import type { RangeDependencies } from './dependencies.js';
 import { SpanRows } from './span-rows.js';
 
 export interface BackupScope {
@@ -25,7 +25,7 @@ export interface BucketBackup extends BackupScope {
 
 /** Returns those that copy some of the bucket, or will once it has arrived as `/NAME`. */
 export async function backupsOf(
-  { metadataStore, objects }: RangeParts,
+  { metadataStore, objects }: RangeDependencies,
   name: string,
   all: readonly BackupScope[],
 ): Promise<BucketBackup[]> {
@@ -48,10 +48,10 @@ export async function backupsOf(
 }
 
 /** Whether keys of the span may be retained in compliance mode. With Object Lock, a client can retain one at any time during a move. */
-export async function mayBeRetained(parts: RangeParts, bucket: Bucket, span: KeySpan): Promise<boolean> {
+export async function mayBeRetained(dependencies: RangeDependencies, bucket: Bucket, span: KeySpan): Promise<boolean> {
   if (bucket.objectLock) return true;
-  if (!parts.metadataStore.features.has('locks')) return false;
-  for await (const row of new SpanRows(parts, bucket.directory, span).files())
-    if (isRetained(row, parts.metadataStore.clockWatch.trustedMs)) return true;
+  if (!dependencies.metadataStore.features.has('locks')) return false;
+  for await (const row of new SpanRows(dependencies, bucket.directory, span).files())
+    if (isRetained(row, dependencies.metadataStore.clockWatch.trustedMs)) return true;
   return false;
 }

@@ -20,7 +20,7 @@ import type { MetadataTransaction } from '../../namespace/transactions/metadata-
 import { bucketAround } from '../../namespace/tree/bucket-directories.js';
 import { directory } from '../../namespace/tree/directories.js';
 import { makeDirectory } from '../../namespace/tree/entries.js';
-import { classNamed, moveStep, type RangeParts } from './parts.js';
+import { classNamed, moveStep, type RangeDependencies } from './dependencies.js';
 import type { SharedBucket } from './records.js';
 import { limitsOf } from './span-reader.js';
 import { removeEntry } from './span-removal.js';
@@ -29,22 +29,22 @@ import { SpanRows } from './span-rows.js';
 export class BucketCopies {
   /** @param partition the number of this partition */
   constructor(
-    private readonly parts: RangeParts,
+    private readonly dependencies: RangeDependencies,
     private readonly partition: number,
     private readonly log: Log,
   ) {}
 
   describe(bucket: Bucket): SharedBucket {
-    return { bucket, quota: limitsOf(this.parts, bucket.directory) };
+    return { bucket, quota: limitsOf(this.dependencies, bucket.directory) };
   }
 
   /** Runs `start`, which begins a move, once no mount can write to the bucket. @throws OperatingError if its keys cannot leave */
   async release<T>(bucket: Bucket, layout: Layout, start: () => Promise<T>): Promise<T> {
-    const { splitBuckets } = this.parts.metadataStore;
+    const { splitBuckets } = this.dependencies.metadataStore;
 const top = bucket.directory;
     const setStarting = (is: boolean): void => {
       splitBuckets.starting[is ? 'add' : 'delete'](top);
-      if (this.parts.metadataStore.buckets.has(top)) splitBuckets.setLayout(top, splitBuckets.layoutOf(top) ?? layout, this.partition);
+      if (this.dependencies.metadataStore.buckets.has(top)) splitBuckets.setLayout(top, splitBuckets.layoutOf(top) ?? layout, this.partition);
     };
     try {
       await this.#prepare(bucket, () => setStarting(true));
@@ -55,7 +55,7 @@ const top = bucket.directory;
   }
 
   async #prepare(given: Bucket, onCommit: () => void): Promise<void> {
-    const { metadataStore, activeInodes, objects } = this.parts;
+    const { metadataStore, activeInodes, objects } = this.dependencies;
     const { name, directory: top } = given;
     await objects.changes.first('bucket-ranges', async (change) => {
       const isInside = async (ino: number): Promise<boolean> => (await bucketAround(change, metadataStore.buckets, ino))?.name === name;
@@ -75,14 +75,14 @@ const top = bucket.directory;
 
   /** @throws OperatingError unless this partition can take keys of these storage classes, and if `isNew` also the bucket */
   async admit(name: string, classes: readonly string[], isNew: boolean): Promise<void> {
-    await this.parts.objects.changes.first('bucket-ranges', async (change) => {
+    await this.dependencies.objects.changes.first('bucket-ranges', async (change) => {
       for (const each of classes) classNamed(change.classes, each);
       if (isNew) await this.#checkRoom(change, name);
     });
   }
 
   async #checkRoom(change: MetadataTransaction, name: string): Promise<void> {
-    const { metadataStore, objects } = this.parts;
+    const { metadataStore, objects } = this.dependencies;
 const { partition } = this;
     if (metadataStore.buckets.size >= BUCKETS_MAX) refuse('ENOSPC', `partition ${partition} has ${BUCKETS_MAX} buckets already`);
     if (metadataStore.buckets.has(ROOT_INO) || metadataStore.isReadOnlyTree(ROOT_INO))
@@ -94,7 +94,7 @@ const { partition } = this;
 
   /** The directory is private until the first keys bring its attributes. */
   async create({ bucket }: SharedBucket, layout: Layout): Promise<Bucket> {
-    const { objects, metadataStore } = this.parts;
+    const { objects, metadataStore } = this.dependencies;
 const { partition } = this;
     await objects.changes.first('bucket-ranges', async () => undefined);
     await objects.buckets.gainFeatures(bucket);
@@ -110,7 +110,7 @@ const { partition } = this;
   }
 
   async update(own: Bucket, { bucket, quota }: SharedBucket): Promise<void> {
-    const { objects, quotas } = this.parts;
+    const { objects, quotas } = this.dependencies;
     // Versioning and Object Lock never end, although a primary's index can go back to before them.
     const lasting = own.objectLock ? ({ versioning: 'enabled', objectLock: true } as const) : undefined;
     const wanted = { ...(own.versioning && { versioning: own.versioning }), ...bucket, ...lasting, directory: own.directory };
@@ -119,14 +119,14 @@ const { partition } = this;
       objects.buckets.putIn(change, wanted);
     };
     if (!encodeBucket(own).equals(encodeBucket(wanted))) await objects.buckets.prepared(own, wanted, () => objects.changes.run(write));
-    if (isDeepStrictEqual(quota, limitsOf(this.parts, own.directory))) return;
+    if (isDeepStrictEqual(quota, limitsOf(this.dependencies, own.directory))) return;
     if (quota === undefined) await quotas.clear(own.directory);
     else await quotas.set(own.directory, { bytesMax: quota.bytesMax ?? null, inodesMax: quota.inodesMax ?? null });
   }
 
   /** Has replication search the keys from `start` on for versions that lack a copy. A running search keeps what it has not reached. */
   #scan(change: MetadataTransaction, bucket: Bucket, start = ''): void {
-    const queues = this.parts.outbox.queuesIn(change);
+    const queues = this.dependencies.outbox.queuesIn(change);
     // A scan begins after a key, which must be text.
     let after = start.slice(0, -1);
     while (!isText(after)) after = after.slice(0, -1);
@@ -145,14 +145,14 @@ const { partition } = this;
    * the keys that it excludes were not sent by this index.
    */
   async #keepUnsentKeys(name: string, recovery: number): Promise<void> {
-    const { objects, metadataStore, snapshots } = this.parts;
+    const { objects, metadataStore, snapshots } = this.dependencies;
 const { partition } = this;
     const directory = objects.buckets.get(name)?.directory ?? 0;
     const layout = metadataStore.splitBuckets.layoutOf(directory);
 const key = layoutKey(directory);
     const value = await metadataStore.index.get(key);
     if (layout === undefined || (value !== undefined && decodeLayoutRow({ key, value }).recovery === recovery)) return;
-    const firsts = await Promise.all(gapsOf(layout, partition).map((gap) => new SpanRows(this.parts, directory, gap).files().next()));
+    const firsts = await Promise.all(gapsOf(layout, partition).map((gap) => new SpanRows(this.dependencies, directory, gap).files().next()));
     if (firsts.every(({ done }) => done === true)) return;
     const snapshot = `moved-keys-${directory}-${recovery}`;
     if (snapshots.get(snapshot) !== undefined) return;
@@ -164,7 +164,7 @@ const key = layoutKey(directory);
 
   /** Writes the layout that is in memory to the index, unless it is there. */
   async saveLayout(name: string): Promise<void> {
-    const { objects, metadataStore } = this.parts;
+    const { objects, metadataStore } = this.dependencies;
 const { partition } = this;
     if (!metadataStore.features.has('bucket-ranges')) await objects.changes.first('bucket-ranges', async () => undefined);
     const recovery = await restoredEpoch(metadataStore.index);
@@ -194,22 +194,22 @@ const { partition } = this;
   }
 
   async #deleteRows(range: Range): Promise<void> {
-    const { metadataStore, clock } = this.parts;
+    const { metadataStore, clock } = this.dependencies;
     for await (const rows of pages(metadataStore.index, range, clock))
       await metadataStore.cleanUp((change) => rows.forEach(({ key }) => change.delete(key)));
   }
 
   /** Removes a bucket without keys. Its directory stays if a mount has left files in `.s3-keys` that are no keys. */
   async remove(bucket: Bucket): Promise<void> {
-    const { parts } = this;
+    const { dependencies } = this;
     await this.#deleteRows(bucketOriginRange(bucket.directory, CHANGE_STEP_ROWS));
-    await moveStep(parts, async (change) => {
-      parts.objects.buckets.removeIn(change, bucket);
-      await removeEntry(parts, change, bucket.directory, [ESCAPED_KEYS_DIRECTORY]);
+    await moveStep(dependencies, async (change) => {
+      dependencies.objects.buckets.removeIn(change, bucket);
+      await removeEntry(dependencies, change, bucket.directory, [ESCAPED_KEYS_DIRECTORY]);
       const top = await directory(change, bucket.directory);
       const name = await nameOf(change, top);
-      if (name !== undefined) await removeEntry(parts, change, top.parent, [name]);
+      if (name !== undefined) await removeEntry(dependencies, change, top.parent, [name]);
     });
-    parts.metadataStore.quotas.elsewhere.delete(bucket.directory);
+    dependencies.metadataStore.quotas.elsewhere.delete(bucket.directory);
   }
 }

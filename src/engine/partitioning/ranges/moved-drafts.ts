@@ -5,7 +5,7 @@ import type { Draft, Owner } from '../../namespace/api/object-store.js';
 import type { SavedObject } from '../../namespace/api/snapshots.js';
 import { MOVE_BATCH_BYTES, MOVE_BATCH_RECORDS } from '../limits.js';
 import { ContentDraft, sealed } from '../../objects/content-draft.js';
-import { blobsOf, classNamed, localExtent, type RangeParts } from './parts.js';
+import { blobsOf, classNamed, localExtent, type RangeDependencies } from './dependencies.js';
 import { bytesOf } from './records.js';
 import { ExtentReader } from './span-reader.js';
 
@@ -18,9 +18,9 @@ export interface MovedDraft {
 }
 
 /** Keeps the draft's blobs while `send` runs. @throws OperatingError EAGAIN if its extents do not fit in one message */
-export async function sendDraft<T>(parts: RangeParts, draft: Draft, send: (moved: MovedDraft) => Promise<T>): Promise<T> {
+export async function sendDraft<T>(dependencies: RangeDependencies, draft: Draft, send: (moved: MovedDraft) => Promise<T>): Promise<T> {
   const content = await sealed(draft);
-const reader = new ExtentReader(parts);
+const reader = new ExtentReader(dependencies);
   const { row, tail } = content.contents();
   const extents: Extent[] = [];
   let bytes = 0;
@@ -28,21 +28,21 @@ const reader = new ExtentReader(parts);
     if (extents.push(extent) > MOVE_BATCH_RECORDS || (bytes += bytesOf({ kind: 'extent', extent })) > MOVE_BATCH_BYTES)
       refuse('EAGAIN', 'the key has moved to another partition');
   const { size, storageClass, chosenClass, owner } = content;
-  const described = { size, owner, storageClass: parts.objects.classes.nameOf(storageClass), isClassChosen: chosenClass !== undefined };
+  const described = { size, owner, storageClass: dependencies.objects.classes.nameOf(storageClass), isClassChosen: chosenClass !== undefined };
   const held = await reader.hold(extents);
   return send({ ...described, extents: [...extents, ...tail] }).finally(() => held.close());
 }
 
 /** @param publish also gets the partitions that store the blobs */
 export async function receiveDraft<T>(
-  parts: RangeParts,
+  dependencies: RangeDependencies,
   from: number,
   { size, extents, storageClass, isClassChosen, owner }: MovedDraft,
   publish: (draft: Draft, lenders: ReadonlySet<number>) => Promise<T>,
 ): Promise<T> {
-  const number = classNamed(parts.objects.classes, storageClass);
-  const borrowed = await parts.loans.borrow(from, blobsOf(extents));
-  const draft = new ContentDraft(parts.objects.contentOptions, undefined);
+  const number = classNamed(dependencies.objects.classes, storageClass);
+  const borrowed = await dependencies.loans.borrow(from, blobsOf(extents));
+  const draft = new ContentDraft(dependencies.objects.contentOptions, undefined);
   Object.assign(draft, { storageClass: number, chosenClass: isClassChosen ? number : undefined, owner });
   try {
     await draft.fillWith(
@@ -57,10 +57,10 @@ export async function receiveDraft<T>(
 }
 
 /** Returns a draft that shares the data of an object in a snapshot. @throws OperatingError EAGAIN if a blob has just been repacked */
-export async function draftOf(parts: RangeParts, { extents, size, storageClass }: SavedObject): Promise<Draft> {
+export async function draftOf(dependencies: RangeDependencies, { extents, size, storageClass }: SavedObject): Promise<Draft> {
   const all = await extents();
-  const held = await new ExtentReader(parts).hold(all);
-const draft = new ContentDraft(parts.objects.contentOptions, undefined);
+  const held = await new ExtentReader(dependencies).hold(all);
+const draft = new ContentDraft(dependencies.objects.contentOptions, undefined);
   Object.assign(draft, { storageClass, chosenClass: storageClass === 0 ? undefined : storageClass });
   try {
     await draft.fillWith(all, size);

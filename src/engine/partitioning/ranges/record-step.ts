@@ -29,7 +29,7 @@ import { MirrorLinks } from '../../history/mirrors/mirror-links.js';
 import type { MetadataTransaction } from '../../namespace/transactions/metadata-transaction.js';
 import { isOrdinaryPath, madePrivate } from '../../namespace/tree/private-paths.js';
 import { setQuotaIn } from '../../namespace/tree/quota-keeper.js';
-import { classNamed, type RangeParts } from './parts.js';
+import { classNamed, type RangeDependencies } from './dependencies.js';
 import { PRESENT_GENERATION, type MovedInode, type MovedRecord } from './records.js';
 
 type RecordOf<Kind> = Extract<MovedRecord, { readonly kind: Kind }>;
@@ -52,14 +52,14 @@ export class RecordStep {
   readonly #queues: QueueChange;
 
   constructor(
-    private readonly parts: RangeParts,
+    private readonly dependencies: RangeDependencies,
     private readonly move: { readonly bucket: Bucket; readonly from: number },
     private readonly change: MetadataTransaction,
     private readonly now: Time,
     private readonly cursor: Cursor,
   ) {
-    this.#links = new MirrorLinks(parts, change, this.#top, 0);
-    this.#queues = parts.outbox.queuesIn(change);
+    this.#links = new MirrorLinks(dependencies, change, this.#top, 0);
+    this.#queues = dependencies.outbox.queuesIn(change);
   }
 
   get #top(): Ino {
@@ -83,7 +83,7 @@ export class RecordStep {
     this.#queues.finish();
     if ((await change.inode(cursor.ino))?.links === 0) {
 cursor.orphan = cursor.ino;
-change.put(orphanKey(cursor.orphan), encodeNumber(this.parts.epoch));
+change.put(orphanKey(cursor.orphan), encodeNumber(this.dependencies.epoch));
 }
     return cursor;
   }
@@ -113,7 +113,7 @@ change.put(orphanKey(cursor.orphan), encodeNumber(this.parts.epoch));
     const place = await this.#placeOf(names, { uid: 0, gid: 0 });
     const row = await this.#links.row((await this.#links.occupant(place)) ?? 0);
     await this.#linkEscaped(await this.#links.remove(row, place), names, place.parent);
-    this.change.onCommit(() => void this.parts.metadataStore.splitBuckets.displacements++);
+    this.change.onCommit(() => void this.dependencies.metadataStore.splitBuckets.displacements++);
   }
 
   async #linkEscaped(row: InodeRow, names: readonly string[], parent: Ino): Promise<void> {
@@ -126,7 +126,7 @@ change.put(orphanKey(cursor.orphan), encodeNumber(this.parts.epoch));
 
   /** Returns the directory to describe, or undefined if it keeps its attributes. */
   async #directoryAt({ path, inode, isInSpan }: RecordOf<'directory'>): Promise<Ino | undefined> {
-    if (path === '') return this.parts.metadataStore.splitBuckets.ownSpans(this.#top).length === 0 ? this.#top : undefined;
+    if (path === '') return this.dependencies.metadataStore.splitBuckets.ownSpans(this.#top).length === 0 ? this.#top : undefined;
     const names = path.split('/').slice(0, -1);
     const place = await this.#placeOf(names, inode);
     const entry = await this.change.dirent(place.parent, place.name);
@@ -138,18 +138,18 @@ change.put(orphanKey(cursor.orphan), encodeNumber(this.parts.epoch));
   }
 
   async #directory(record: RecordOf<'directory'>): Promise<void> {
-    const { change, parts } = this;
+    const { change, dependencies } = this;
     const ino = (await this.#directoryAt(record)) ?? 0;
 this.cursor.ino = ino;
     if (ino === 0) return;
     const row = await this.#described(await this.#current(), record.inode);
     if ((row.flags & INODE_HAS_XATTRS) !== 0)
       for await (const rows of pages(change, xattrRange(ino))) for (const { key, value } of rows) change.delete(key, value.length);
-    parts.xattrs.changedBy(change, ino);
+    dependencies.xattrs.changedBy(change, ino);
     change.putInode(changedInode(row, { flags: row.flags & ~INODE_HAS_XATTRS }));
     if (record.quota === undefined) return;
-    if (!(await setQuotaIn(change, parts.metadataStore.quotas.size, ino, record.quota))) refuse('EAGAIN', 'a quota is being cleared');
-    change.onCommit(() => parts.quotas.resume());
+    if (!(await setQuotaIn(change, dependencies.metadataStore.quotas.size, ino, record.quota))) refuse('EAGAIN', 'a quota is being cleared');
+    change.onCommit(() => dependencies.quotas.resume());
   }
 
   #file({ size, storageClass }: RecordOf<'file'>): void {
@@ -163,11 +163,11 @@ this.cursor.ino = ino;
     if (this.cursor.ino === 0) return;
     const row = await this.#current();
     this.change.putInode(await withXattr(this.change, row, name, encodeBytes(value)));
-    this.parts.xattrs.changedBy(this.change, row.ino);
+    this.dependencies.xattrs.changedBy(this.change, row.ino);
   }
 
   async #extent(extent: Extent): Promise<void> {
-    this.change.putInode(withExtents(this.change, await this.#current(), [extent], this.parts.packer));
+    this.change.putInode(withExtents(this.change, await this.#current(), [extent], this.dependencies.packer));
   }
 
   /** Returns the complete file, to which the caller must give a link. */
@@ -200,7 +200,7 @@ const file = await this.#take(inode);
       change.put(key, encodeNumber(file.ino));
       return file;
     }
-    await this.parts.activeInodes.remove(change, file);
+    await this.dependencies.activeInodes.remove(change, file);
     return earlier;
   }
 

@@ -23,7 +23,7 @@ import { readReplication } from '../../objects/outbox/emitter.js';
 import { attributesOf, xattrsOf } from '../../history/mirrors/node-attributes.js';
 import { SavedState } from '../../history/snapshots/saved-state.js';
 import { isOrdinaryPath } from '../../namespace/tree/private-paths.js';
-import { blobsOf, moveStep, type RangeParts } from './parts.js';
+import { blobsOf, moveStep, type RangeDependencies } from './dependencies.js';
 import { bytesOf, PRESENT_GENERATION, type Limits, type MovedInode, type MovedRecord } from './records.js';
 import { SpanRows } from './span-rows.js';
 
@@ -31,7 +31,7 @@ type Records = AsyncGenerator<MovedRecord, void, undefined>;
 
 const NO_OBJECT = { etag: '', version: 0, object: Buffer.alloc(0), parts: Buffer.alloc(0) };
 
-export function limitsOf({ metadataStore }: RangeParts, directory: Ino): Limits | undefined {
+export function limitsOf({ metadataStore }: RangeDependencies, directory: Ino): Limits | undefined {
   const quota = metadataStore.quotas.get(directory);
   return quota === undefined || quota.state === 'clearing' ? undefined : { bytesMax: quota.bytesMax, inodesMax: quota.inodesMax };
 }
@@ -42,12 +42,12 @@ export class ExtentReader {
   /** The blobs that had no row when an extent named them. They move as lost ones. */
   readonly #lost = new Set<BlobId>();
 
-  constructor(private readonly parts: RangeParts) {
+  constructor(private readonly dependencies: RangeDependencies) {
     this.live = new SavedState(parts.metadataStore.index, Infinity, parts.clock);
   }
 
   async *of(row: InodeRow): AsyncGenerator<Extent, void, undefined> {
-    const { metadataStore } = this.parts;
+    const { metadataStore } = this.dependencies;
     for (let start = 0; start < row.size && isRegular(row.mode);) {
       const run = await metadataStore.exclusively(async () => {
         const found = await this.live.extents(row, { start, end: row.size });
@@ -61,7 +61,7 @@ export class ExtentReader {
 
   /** @throws OperatingError EAGAIN if a blob was replaced since it was read */
   async hold(extents: readonly Extent[]): Promise<HeldBlobs> {
-    const { metadataStore, loans } = this.parts;
+    const { metadataStore, loans } = this.dependencies;
     const blobs = blobsOf(extents).filter((blob) => !this.#lost.has(blob));
     const { value } = await metadataStore.change(async (change) => {
       for (const blob of blobs)
@@ -79,12 +79,12 @@ export class SpanReader {
   readonly #rows: SpanRows;
 
   constructor(
-    private readonly parts: RangeParts,
+    private readonly dependencies: RangeDependencies,
     private readonly top: Ino,
     private readonly span: KeySpan,
   ) {
-    this.extents = new ExtentReader(parts);
-    this.#rows = new SpanRows(parts, top, span);
+    this.extents = new ExtentReader(dependencies);
+    this.#rows = new SpanRows(dependencies, top, span);
   }
 
   async *batches(): AsyncGenerator<MovedRecord[], void, undefined> {
@@ -104,23 +104,23 @@ let bytes = 0;
 bytes = 0;
         }
         bytes += bytesOf(record);
-        if (batch.push(record) % CHANGE_STEP_ROWS === 0) await this.parts.clock.yield();
+        if (batch.push(record) % CHANGE_STEP_ROWS === 0) await this.dependencies.clock.yield();
       }
     yield batch;
   }
 
   async #row(ino: Ino): Promise<InodeRow> {
-    return (await this.parts.metadataStore.inode(ino)) ?? refuse('EIO', `inode ${ino} is missing`, 'Run "ostraka check" on the partition.');
+    return (await this.dependencies.metadataStore.inode(ino)) ?? refuse('EIO', `inode ${ino} is missing`, 'Run "ostraka check" on the partition.');
   }
 
   async #inode(row: InodeRow): Promise<MovedInode> {
-    return { ...(await attributesOf(this.extents.live, row, this.parts.metadataStore.classes)), writer: row.writer };
+    return { ...(await attributesOf(this.extents.live, row, this.dependencies.metadataStore.classes)), writer: row.writer };
   }
 
   async *#tree(): Records {
     const top = await this.#row(this.top);
     // The copy lies in the root directory, and must keep out the users whom the directories above the original do.
-    const { value: isOrdinary } = await this.parts.metadataStore.change((change) => isOrdinaryPath(change, top.parent, ROOT_INO));
+    const { value: isOrdinary } = await this.dependencies.metadataStore.change((change) => isOrdinaryPath(change, top.parent, ROOT_INO));
     for await (const record of this.#directory('', isOrdinary ? top : { ...top, mode: top.mode & ~0o077 }, false))
       if (isOrdinary || record.kind !== 'xattr' || record.name !== ACCESS_ACL) yield record;
     for await (const { key, row } of this.#rows.entries())
@@ -129,7 +129,7 @@ bytes = 0;
   }
 
   async *#escaped(): Records {
-    let above = await this.parts.metadataStore.dirent(this.top, ESCAPED_KEYS_DIRECTORY);
+    let above = await this.dependencies.metadataStore.dirent(this.top, ESCAPED_KEYS_DIRECTORY);
     for await (const { key, row } of this.#rows.escaped()) {
       if (above !== undefined) yield* this.#directory(`${ESCAPED_KEYS_DIRECTORY}/`, await this.#row(above.ino), false);
       above = undefined;
@@ -140,13 +140,13 @@ bytes = 0;
   /** The object that a directory stands for moves only with its own key. */
   async *#directory(path: string, row: InodeRow, isInSpan: boolean): Records {
     const inode = { ...(await this.#inode(row)), ...(!isInSpan && NO_OBJECT) };
-    yield { kind: 'directory', path, inode, isInSpan, quota: path === '' ? undefined : limitsOf(this.parts, row.ino) };
+    yield { kind: 'directory', path, inode, isInSpan, quota: path === '' ? undefined : limitsOf(this.dependencies, row.ino) };
     for await (const xattr of xattrsOf(this.extents.live, row)) if (isInSpan || !isMetadata(xattr.name)) yield { kind: 'xattr', ...xattr };
   }
 
   async *#file(row: InodeRow): AsyncGenerator<MovedRecord, MovedInode, undefined> {
     this.files++;
-    yield { kind: 'file', size: row.size, storageClass: this.parts.metadataStore.classes.nameOf(classOf(row)) };
+    yield { kind: 'file', size: row.size, storageClass: this.dependencies.metadataStore.classes.nameOf(classOf(row)) };
     for await (const xattr of xattrsOf(this.extents.live, row)) yield { kind: 'xattr', ...xattr };
     for await (const extent of this.extents.of(row)) yield { kind: 'extent', extent };
     return this.#inode(row);
@@ -154,9 +154,9 @@ bytes = 0;
 
   /** The guard finds a file's bucket through its row, which for a hard link may lead elsewhere. This makes it lead to `path`. */
   async #guarded(path: string, found: InodeRow): Promise<InodeRow> {
-    const { metadataStore, activeInodes } = this.parts;
+    const { metadataStore, activeInodes } = this.dependencies;
     if ((await metadataStore.splitBuckets.of(found)) === this.top) return found;
-    return moveStep(this.parts, async (change) => {
+    return moveStep(this.dependencies, async (change) => {
       if (activeInodes.mayBeDirty(found.ino)) refuse('EBUSY', `a mount has ${JSON.stringify(toText(path))} open for writing`);
       const { parents, entry } = await walk(change, this.top, path.split('/'));
       const row = changedInode(await this.#row(found.ino), { parent: parents.at(-1), cookie: found.links > 1 ? 0 : entry?.cookie });
@@ -177,7 +177,7 @@ bytes = 0;
   }
 
   async *#uploads(): Records {
-    const { index, classes } = this.parts.metadataStore;
+    const { index, classes } = this.dependencies.metadataStore;
     for await (const upload of this.#rows.uploads()) {
       yield {
         kind: 'upload',
@@ -190,7 +190,7 @@ bytes = 0;
   }
 
   async *#replications(): Records {
-    const { metadataStore, outbox } = this.parts;
+    const { metadataStore, outbox } = this.dependencies;
     for await (const { key, version } of this.#rows.replications()) {
       const row = await readReplication(metadataStore.index, replicationKey(this.top, key, version));
       const copies = row.copies.map((copy) => {

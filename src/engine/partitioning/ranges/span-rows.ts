@@ -13,7 +13,7 @@ import { isDirectory } from '../../namespace/api/modes.js';
 import type { Ino } from '../../namespace/api/namespace.js';
 import { MIDDLE_SAMPLES, MOVE_UPLOAD_WEIGHT, MOVE_WEIGHT_BYTES } from '../limits.js';
 import { KeyWalker, type WalkedKey } from '../../objects/key-walker.js';
-import type { RangeParts } from './parts.js';
+import type { RangeDependencies } from './dependencies.js';
 
 interface Keyed {
   readonly key: string;
@@ -25,11 +25,11 @@ export class SpanRows {
   readonly #walker: KeyWalker;
 
   constructor(
-    private readonly parts: Pick<RangeParts, 'metadataStore' | 'clock'>,
+    private readonly dependencies: Pick<RangeDependencies, 'metadataStore' | 'clock'>,
     private readonly directory: Ino,
     private readonly span: KeySpan,
   ) {
-    this.#walker = new KeyWalker(parts.metadataStore, parts.clock, directory);
+    this.#walker = new KeyWalker(dependencies.metadataStore, dependencies.clock, directory);
   }
 
   /** See `KeyWalker.entries`. */
@@ -51,7 +51,7 @@ export class SpanRows {
       if (!isDirectory(row.mode) || (holds(this.span, key) && (row.etag !== '' || row.size === 0))) yield row;
     for await (const { row } of this.escaped()) yield row;
     for await (const { ino } of this.versions()) {
-      const row = await this.parts.metadataStore.inode(ino);
+      const row = await this.dependencies.metadataStore.inode(ino);
       if (row !== undefined) yield row;
     }
   }
@@ -65,11 +65,11 @@ export class SpanRows {
   }
 
   async *#table<T>(table: number, decode: (row: Row) => T): AsyncGenerator<T, void, undefined> {
-    const { directory, span, parts } = this;
+    const { directory, span, dependencies } = this;
     const at = (key: string): Buffer => keyOf(table).number(directory).text(key).number(0).end();
     const all = keyOf(table).number(directory).range(CHANGE_STEP_ROWS);
     const range: Range = { ...all, start: at(span.start), end: span.end === KEYS_END ? all.end : at(span.end) };
-    for await (const rows of pages(parts.metadataStore.index, range, parts.clock)) yield* rows.map(decode);
+    for await (const rows of pages(dependencies.metadataStore.index, range, dependencies.clock)) yield* rows.map(decode);
   }
 
   /** Returns the beginning of the span, with about this many files of each kind. The versions of one key always stay together. */
@@ -87,7 +87,7 @@ export class SpanRows {
     };
     await shorten(this.entries(), ({ row }) => weightOf(row));
     await shorten(this.escaped(), ({ row }) => weightOf(row));
-    await shorten(this.versions(), async ({ ino }) => weightOf(await this.parts.metadataStore.inode(ino)));
+    await shorten(this.versions(), async ({ ino }) => weightOf(await this.dependencies.metadataStore.inode(ino)));
     await shorten(this.uploads(), () => MOVE_UPLOAD_WEIGHT);
     return { start, end };
   }

@@ -1,7 +1,7 @@
 /** Receives the records of one span. The partition does not own those keys yet, so no client sees them. Calls must not overlap. */
 import { CHANGE_STEP_BYTES, CHANGE_STEP_ROWS } from '../../../base/limits.js';
 import type { Bucket } from '../../namespace/api/object-store.js';
-import { blobsOf, localExtent, moveStep, type RangeParts } from './parts.js';
+import { blobsOf, localExtent, moveStep, type RangeDependencies } from './dependencies.js';
 import { RecordStep, type Cursor } from './record-step.js';
 import { bytesOf, extentsIn, type MovedRecord } from './records.js';
 
@@ -11,14 +11,14 @@ export class SpanWriter {
   #cursor: Cursor = { ino: 0, orphan: 0 };
 
   constructor(
-    private readonly parts: RangeParts,
+    private readonly dependencies: RangeDependencies,
     readonly bucket: Bucket,
     readonly from: number,
   ) {}
 
   /** @param nextId the sender's counter, above which the later versions, uploads and events of these keys must be numbered */
   async add(records: readonly MovedRecord[], nextId: number): Promise<void> {
-    const { loans, writeBack, clock, objects } = this.parts;
+    const { loans, writeBack, clock, objects } = this.dependencies;
     await writeBack.room();
     const borrowed = await loans.borrow(this.from, blobsOf(extentsIn(records)));
     try {
@@ -35,9 +35,9 @@ export class SpanWriter {
 
   /** Returns how many of the records it has written. */
   #step(records: readonly MovedRecord[], nextId: number): Promise<number> {
-    return moveStep(this.parts, async (change, now) => {
+    return moveStep(this.dependencies, async (change, now) => {
       if (nextId > change.counters.nextIno) change.counters = { ...change.counters, nextIno: nextId };
-      const step = new RecordStep(this.parts, this, change, now, { ...this.#cursor });
+      const step = new RecordStep(this.dependencies, this, change, now, { ...this.#cursor });
       let written = 0;
       for (const record of records) {
         if (written > 0 && change.entryBytes + bytesOf(record) > CHANGE_STEP_BYTES) break;
@@ -52,9 +52,9 @@ export class SpanWriter {
 
   /** Removes an incomplete file. */
   async close(): Promise<void> {
-    await moveStep(this.parts, async (change) => {
+    await moveStep(this.dependencies, async (change) => {
       const row = await change.inode(this.#cursor.orphan);
-      if (row !== undefined) await this.parts.activeInodes.removeOrphan(change, row);
+      if (row !== undefined) await this.dependencies.activeInodes.removeOrphan(change, row);
     });
   }
 }

@@ -7,7 +7,7 @@ import { sourceOf } from '../../namespace/packing/blob-rewriter.js';
 import { locationOf, type BlobUser } from '../../namespace/packing/blob-users.js';
 import { Chunker, type EligibleUser } from './chunker.js';
 import type { Hashed } from './matcher.js';
-import { readBlob, usersLeft, type DedupParts } from './parts.js';
+import { readBlob, usersLeft, type DedupDependencies } from './dependencies.js';
 import type { Scope } from './scope.js';
 
 export interface ReadBlob {
@@ -23,15 +23,15 @@ export class BlobReader {
   readonly #chunker: Chunker;
 
   constructor(
-    private readonly parts: DedupParts,
+    private readonly dependencies: DedupDependencies,
     private readonly scope: Scope,
   ) {
-    this.#chunker = new Chunker(parts);
+    this.#chunker = new Chunker(dependencies);
   }
 
   /** Yields the blobs that still exist, oldest first, which is about their order on the disks. */
   async *each(batch: ReadonlyMap<BlobId, readonly BlobUser[]>): AsyncGenerator<ReadBlob, void, undefined> {
-    const { windows } = this.parts;
+    const { windows } = this.dependencies;
     let buffer = windows.take();
 let other = windows.take();
     let ahead: Promise<ReadBlob | undefined> | undefined;
@@ -52,7 +52,7 @@ let other = windows.take();
   }
 
   async #read(blob: BlobId, users: readonly BlobUser[], buffer: Buffer): Promise<ReadBlob | undefined> {
-    const { metadataStore } = this.parts;
+    const { metadataStore } = this.dependencies;
     const location = await locationOf(metadataStore, blob);
     if (location === undefined) return undefined;
     const read = await this.#hash(location, users, buffer).catch((error: unknown) => metadataStore.skipDamaged(`blob ${blob}`, error));
@@ -72,7 +72,7 @@ let other = windows.take();
     let covered = 0;
     for (const [at, user] of source.users.entries()) {
       const end = user.extent.blobOffset + user.extent.bytes;
-      if ((at + 1) % CHANGE_STEP_ROWS === 0) await this.parts.clock.yield();
+      if ((at + 1) % CHANGE_STEP_ROWS === 0) await this.dependencies.clock.yield();
       if (end <= covered) continue;
       const found = await this.scope.eligibility(user, storageClass);
       if (found.when === 'later') isFinished = false;
@@ -82,7 +82,7 @@ let other = windows.take();
     }
     if (eligible.length === 0) return { location, isFinished };
     const data = buffer.subarray(0, contentBytesOf(location));
-    if ((source.spans.at(-1)?.end ?? 0) > data.length || !(await readBlob(this.parts, blob, 0, data))) return undefined;
+    if ((source.spans.at(-1)?.end ?? 0) > data.length || !(await readBlob(this.dependencies, blob, 0, data))) return undefined;
     return {
       location,
       isFinished,

@@ -14,7 +14,7 @@ import { DEDUP_CACHE_MAX, DEDUP_READ_FACTOR_MAX } from '../limits.js';
 import { DEDUP_CHUNKS_PER_BLOB, FRAGMENTS_MIN } from '../../namespace/limits.js';
 import type { BlobUser } from '../../namespace/packing/blob-users.js';
 import type { ChunkPart } from './hash-table.js';
-import { readBlob, type DedupParts } from './parts.js';
+import { readBlob, type DedupDependencies } from './dependencies.js';
 
 export interface EligibleUser {
   readonly user: BlobUser;
@@ -27,8 +27,8 @@ export class Chunker {
   /** The hashes of chunks that span several extents. One that is outdated fails the comparison of the bytes. */
   readonly #hashes = new LRUCache<string, string>({ max: DEDUP_CACHE_MAX });
 
-  constructor(private readonly parts: DedupParts) {
-    this.#chunkBytes = Math.ceil(parts.storage.blobBytesMax / DEDUP_CHUNKS_PER_BLOB);
+  constructor(private readonly dependencies: DedupDependencies) {
+    this.#chunkBytes = Math.ceil(dependencies.storage.blobBytesMax / DEDUP_CHUNKS_PER_BLOB);
   }
 
   /**
@@ -59,7 +59,7 @@ let steps = 0;
           found.push({ key: chunkHashKey(storageClass, checksum(own)), start: 0, end: bytes, blob: extent.blob, blobOffset });
         blobOffset += bytes;
         steps++;
-if (steps % CHANGE_STEP_ROWS === 0) await this.parts.clock.yield();
+if (steps % CHANGE_STEP_ROWS === 0) await this.dependencies.clock.yield();
       }
     }
     return found;
@@ -68,7 +68,7 @@ if (steps % CHANGE_STEP_ROWS === 0) await this.parts.clock.yield();
   /** The repacker cannot join such an extent with others, and a sparse copy of the file has the same one. */
   async #liesBetweenHoles({ key, extent }: BlobUser): Promise<boolean> {
     const end = extent.offset + extent.bytes + 1;
-    const near = await extentsBackFrom(this.parts.metadataStore.index, parseExtentKey(key), extent.offset, end, 2);
+    const near = await extentsBackFrom(this.dependencies.metadataStore.index, parseExtentKey(key), extent.offset, end, 2);
     return near?.filter(({ offset, bytes }) => offset + bytes >= extent.offset).length === 1;
   }
 
@@ -78,7 +78,7 @@ if (steps % CHANGE_STEP_ROWS === 0) await this.parts.clock.yield();
     const name = `${content.ino} ${content.generation} ${chunk.start}`;
     const known = this.#hashes.get(name);
     if (known !== undefined) return Buffer.from(known, 'latin1');
-    const extents = slices((await extentsBackFrom(this.parts.metadataStore.index, content, chunk.start, chunk.end, FRAGMENTS_MIN)) ?? [], [
+    const extents = slices((await extentsBackFrom(this.dependencies.metadataStore.index, content, chunk.start, chunk.end, FRAGMENTS_MIN)) ?? [], [
       chunk,
     ]);
     const last = extents.at(-1);
@@ -88,7 +88,7 @@ if (steps % CHANGE_STEP_ROWS === 0) await this.parts.clock.yield();
       const out = whole.subarray(extent.offset - chunk.start).subarray(0, extent.bytes);
       if (extent.kind === 'inline') out.set(extent.data);
       else if (extent.blob === user.extent.blob) data.subarray(extent.blobOffset).copy(out);
-      else if (!(await readBlob(this.parts, extent.blob, extent.blobOffset, out))) return undefined;
+      else if (!(await readBlob(this.dependencies, extent.blob, extent.blobOffset, out))) return undefined;
     }
     const hash = checksum(whole);
     if (extents.length > 1) this.#hashes.set(name, hash.toString('latin1'));

@@ -10,7 +10,7 @@ import type { Row } from '../../../metadata/index/api/index-store.js';
 import { DEDUP_STALE_SHARE } from '../limits.js';
 import { FRAGMENTS_MIN } from '../../namespace/limits.js';
 import { withCopy } from './copies.js';
-import type { DedupParts } from './parts.js';
+import type { DedupDependencies } from './dependencies.js';
 
 /** A part of the chunk whose row has this key. */
 export interface ChunkPart extends Copy {
@@ -18,25 +18,25 @@ export interface ChunkPart extends Copy {
 }
 
 export class HashTable {
-  constructor(private readonly parts: DedupParts) {}
+  constructor(private readonly dependencies: DedupDependencies) {}
 
   async copiesOf(key: Buffer): Promise<Copy[]> {
-    return this.#decoded(decodeCopies, await this.parts.metadataStore.index.get(key)) ?? [];
+    return this.#decoded(decodeCopies, await this.dependencies.metadataStore.index.get(key)) ?? [];
   }
 
   /** Returns true unless the blob is finished, or this run has left it for a later one. */
   async isDue(blob: BlobId, run: number): Promise<boolean> {
-    const mark = this.#decoded(decodeNumber, await this.parts.metadataStore.index.get(examinedKey(blob)));
+    const mark = this.#decoded(decodeNumber, await this.dependencies.metadataStore.index.get(examinedKey(blob)));
     return mark !== FINISHED && mark !== run;
   }
 
   /** Makes a blob due again, even in this run. */
   async reopen(blob: BlobId): Promise<void> {
-    await this.parts.metadataStore.cleanUp((change) => change.delete(examinedKey(blob)));
+    await this.dependencies.metadataStore.cleanUp((change) => change.delete(examinedKey(blob)));
   }
 
   #decoded<T>(decode: (bytes: Buffer) => T, bytes: Buffer | undefined): T | undefined {
-    return this.parts.metadataStore.unlessDamaged('a row of deduplication', () => bytes && decode(bytes));
+    return this.dependencies.metadataStore.unlessDamaged('a row of deduplication', () => bytes && decode(bytes));
   }
 
   /**
@@ -45,7 +45,7 @@ export class HashTable {
    * @throws OperatingError ENOSPC if the index may not grow
    */
   async record(blob: BlobId, mark: number, chunks: readonly ChunkPart[] = []): Promise<void> {
-    const { metadataStore, space, clock } = this.parts;
+    const { metadataStore, space, clock } = this.dependencies;
     if (!(await space.makeIndexRoom())) refuse('ENOSPC', 'the index has no room for hashes; delete data or add a disk');
     for (let at = 0; ; at += CHANGE_STEP_ROWS) {
       const isLast = at + CHANGE_STEP_ROWS >= chunks.length;
@@ -63,7 +63,7 @@ export class HashTable {
 
   /** Removes the rows of blobs that are gone, if there are many. The marks go last, so that an interrupted sweep is repeated. */
   async sweep(pause: () => Promise<void>): Promise<void> {
-    const { index } = this.parts.metadataStore;
+    const { index } = this.dependencies.metadataStore;
     const ofMark = ({ key }: Row): BlobId[] => [this.#decoded(parseBlobKey, key) ?? []].flat();
     let all = 0;
 let gone = 0;
@@ -77,7 +77,7 @@ let gone = 0;
   }
 
   async #sweep(table: number, blobsOf: (row: Row) => BlobId[], pause: () => Promise<void>): Promise<void> {
-    const { metadataStore } = this.parts;
+    const { metadataStore } = this.dependencies;
     for await (const rows of pages(metadataStore.index, tableRange(table, CHANGE_STEP_ROWS), { yield: pause }))
       await metadataStore.cleanUp(async (change) => {
         for (const row of rows)
@@ -86,7 +86,7 @@ let gone = 0;
   }
 
   async #areGone(blobs: readonly BlobId[]): Promise<boolean> {
-    for (const blob of blobs) if ((await this.parts.metadataStore.index.get(blobKey(blob))) !== undefined) return false;
+    for (const blob of blobs) if ((await this.dependencies.metadataStore.index.get(blobKey(blob))) !== undefined) return false;
     return true;
   }
 }

@@ -7,7 +7,7 @@ import type { Source } from '../../namespace/packing/blob-rewriter.js';
 import { copiesIn, inOrder, storedSpan, withCopy } from './copies.js';
 import type { ChunkPart, HashTable } from './hash-table.js';
 import { hasSameBytes, type Originals } from './originals.js';
-import type { DedupRun } from './parts.js';
+import type { DedupRun } from './dependencies.js';
 
 /** A blob that was read and hashed. */
 export interface Hashed extends Source {

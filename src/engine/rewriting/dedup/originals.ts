@@ -11,21 +11,21 @@ import { DEDUP_REFERENCES_MAX } from '../../namespace/limits.js';
 import { locationOf } from '../../namespace/packing/blob-users.js';
 import { endangeredShards } from '../../namespace/transactions/locations.js';
 import { storedSpan } from './copies.js';
-import { readBlob, type DedupParts, type DedupRun } from './parts.js';
+import { readBlob, type DedupDependencies, type DedupRun } from './dependencies.js';
 
 export class Originals {
   /** When all shards of a blob were last found intact. */
   readonly #verifiedMs = new LRUCache<BlobId, number>({ max: DEDUP_CACHE_MAX });
 
   constructor(
-    private readonly parts: DedupParts,
+    private readonly dependencies: DedupDependencies,
     private readonly run: DedupRun,
   ) {}
 
   /** Reads only the index. */
   async seemsHealthy(location: Location): Promise<boolean> {
     if (endangeredShards(location).length > 0 || !this.run.isOnline(location)) return false;
-    return (await this.parts.metadataStore.index.get(endangeredKey(location.blob))) === undefined;
+    return (await this.dependencies.metadataStore.index.get(endangeredKey(location.blob))) === undefined;
   }
 
   /**
@@ -33,7 +33,7 @@ export class Originals {
    * @param references how many the blob would gain, if the limit on them is to be tested
    */
   async judge(blob: BlobId, storageClass: number, references = -Infinity): Promise<'fit' | 'unfit' | 'unhealthy'> {
-    const { metadataStore } = this.parts;
+    const { metadataStore } = this.dependencies;
     const hasRow = !isBorrowed(blob) && (await metadataStore.index.get(blobKey(blob))) !== undefined;
     const location = hasRow ? await locationOf(metadataStore, blob) : undefined;
     if (location === undefined || !metadataStore.classes.matches(location, storageClass)) return 'unfit';
@@ -47,13 +47,13 @@ export class Originals {
    * @param copies all in this blob
    */
   async compare(blob: BlobId, copies: readonly Copy[], data: Buffer): Promise<Copy[] | undefined> {
-    const { windows } = this.parts;
+    const { windows } = this.dependencies;
     const start = copies.reduce((least, { blobOffset }) => Math.min(least, blobOffset), Infinity);
     const end = copies.reduce((most, copy) => Math.max(most, storedSpan(copy).end), 0);
     if (end > windows.bytes) return [];
     const stored = windows.take();
     try {
-      const [isIntact, isRead] = await Promise.all([this.isIntact(blob), readBlob(this.parts, blob, start, stored.subarray(start, end))]);
+      const [isIntact, isRead] = await Promise.all([this.isIntact(blob), readBlob(this.dependencies, blob, start, stored.subarray(start, end))]);
       return isIntact && isRead ? copies.filter((copy) => hasSameBytes(copy, stored, data)) : undefined;
     } finally {
       windows.give(stored);
@@ -62,12 +62,12 @@ export class Originals {
 
   /** Reads all shards, unless that was done recently. */
   isIntact(blob: BlobId): Promise<boolean> {
-    return this.parts.pins.with(blob, () => this.#verify(blob)).catch(orElse(false));
+    return this.dependencies.pins.with(blob, () => this.#verify(blob)).catch(orElse(false));
   }
 
   /** An ordinary read skips the parity, and succeeds with damaged shards. */
   async #verify(blob: BlobId): Promise<boolean> {
-    const { metadataStore, storage, clock } = this.parts;
+    const { metadataStore, storage, clock } = this.dependencies;
     if (clock.monotonicMs() - (this.#verifiedMs.get(blob) ?? -Infinity) < DEDUP_VERIFIED_MS) return true;
     const location = await metadataStore.locations.find(blob);
     // The inspection passes over shards on offline disks.

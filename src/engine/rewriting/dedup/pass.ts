@@ -19,7 +19,7 @@ import { BlobReader, type ReadBlob } from './blob-reader.js';
 import type { HashTable } from './hash-table.js';
 import { Matcher, unmatched, type Hashed } from './matcher.js';
 import { Originals } from './originals.js';
-import { usersLeft, type DedupParts, type DedupRun, type Obstacle } from './parts.js';
+import { usersLeft, type DedupDependencies, type DedupRun, type Obstacle } from './dependencies.js';
 import { Replacements } from './replacements.js';
 import { Scope } from './scope.js';
 
@@ -35,14 +35,14 @@ export class Pass {
   #hasReopened = false;
 
   constructor(
-    private readonly parts: DedupParts,
+    private readonly dependencies: DedupDependencies,
     private readonly table: HashTable,
     private readonly run: DedupRun,
   ) {
-    this.#scope = new Scope(parts.metadataStore);
-    this.#originals = new Originals(parts, run);
+    this.#scope = new Scope(dependencies.metadataStore);
+    this.#originals = new Originals(dependencies, run);
     this.#matcher = new Matcher(table, this.#originals, run);
-    this.#reader = new BlobReader(parts, this.#scope);
+    this.#reader = new BlobReader(dependencies, this.#scope);
   }
 
   async all(): Promise<void> {
@@ -57,7 +57,7 @@ export class Pass {
     const first = await this.#plan(directory === ROOT_INO ? this.#allBlobs() : this.#blobsInScope());
     if (first >= below) return;
     const skipped = new LRUCache<BlobId, true>({ max: DEDUP_CACHE_MAX });
-    let batch = new BlobBatch(this.parts);
+    let batch = new BlobBatch(this.dependencies);
     for await (const users of this.#extents(first))
       for (const user of users) {
         const { blob } = user.extent;
@@ -70,7 +70,7 @@ export class Pass {
           }
           if (batch.isFull) {
             await this.#examineAll(batch);
-            batch = new BlobBatch(this.parts);
+            batch = new BlobBatch(this.dependencies);
           }
         }
         await batch.add(blob);
@@ -80,14 +80,14 @@ export class Pass {
 
   /** Yields pages of the extents whose blobs are older than the run, and not older than `first`. */
   async *#extents(first: BlobId = 0): AsyncGenerator<BlobUser[]> {
-    const { metadataStore } = this.parts;
+    const { metadataStore } = this.dependencies;
     const { below, pause } = this.run;
     for await (const rows of pages(metadataStore.index, tableRange(TABLES.extent, CONVERT_SCAN_ROWS), { yield: pause }))
       yield rows.flatMap((row) => blobUserOf(metadataStore, row, (blob) => blob >= first && blob < below) ?? []);
   }
 
   async *#allBlobs(): AsyncGenerator<BlobId> {
-    const { metadataStore } = this.parts;
+    const { metadataStore } = this.dependencies;
     const range = { ...tableRange(TABLES.blob, CHANGE_STEP_ROWS), end: blobKey(this.run.below) };
     for await (const rows of pages(metadataStore.index, range, { yield: this.run.pause }))
       for (const { key } of rows)
@@ -130,14 +130,14 @@ bytes = bytes + contentBytesOf(location);
 
   /** Returns the location of a blob that this run has yet to examine. */
   async #due(blob: BlobId): Promise<Location | undefined> {
-    const { metadataStore } = this.parts;
+    const { metadataStore } = this.dependencies;
     const users = (await this.table.isDue(blob, this.run.number)) ? await usersLeft(metadataStore, blob) : 0;
     return users === 0 || users > CONVERT_EXTENTS_MAX ? undefined : locationOf(metadataStore, blob);
   }
 
   async #obstacleOf(location: Location): Promise<Obstacle | undefined> {
     if (!(await this.#originals.seemsHealthy(location))) return 'unhealthy';
-    return this.parts.metadataStore.classes.matches(location, undefined) ? undefined : 'changing';
+    return this.dependencies.metadataStore.classes.matches(location, undefined) ? undefined : 'changing';
   }
 
   #leave(location: Location, obstacle: Obstacle): void {
@@ -159,13 +159,13 @@ bytes = bytes + contentBytesOf(location);
   }
 
   async #examine({ location, isFinished }: ReadBlob, hashed: Hashed): Promise<void> {
-    const { parts, table, run } = this;
+    const { dependencies, table, run } = this;
     const { blob, storageClass, users, spans, bytes, data } = hashed;
     const waiting =
-      this.#replacements.get(storageClass) ?? new Replacements({ ...parts, table, originals: this.#originals }, run, storageClass);
+      this.#replacements.get(storageClass) ?? new Replacements({ ...dependencies, table, originals: this.#originals }, run, storageClass);
     const isWorthIt = (copies: readonly Copy[]): boolean => bytesOfSpans(copies) >= bytes * DEDUP_SHARE_MIN;
     // A blob that another partition has borrowed would keep its space.
-    const isLent = parts.metadataStore.features.has('loans') && (await borrowersOf(parts.metadataStore.index, blob)).length > 0;
+    const isLent = dependencies.metadataStore.features.has('loans') && (await borrowersOf(dependencies.metadataStore.index, blob)).length > 0;
     const found = await this.#matcher.propose(hashed, (copy) => waiting.keeps(copy));
     const proposed = await this.#preferCompressed(location, found, waiting);
     const duplicates = isLent || !isWorthIt(proposed) ? proposed : await this.#matcher.confirm(hashed, proposed);
@@ -200,7 +200,7 @@ bytes = bytes + contentBytesOf(location);
     if (bytesOfSpans(proposed) <= bytes) return proposed;
     const plain = new Set<BlobId>();
     for (const blob of new Set(proposed.map((copy) => copy.blob))) {
-      const location = waiting.has(blob) ? undefined : await locationOf(this.parts.metadataStore, blob);
+      const location = waiting.has(blob) ? undefined : await locationOf(this.dependencies.metadataStore, blob);
       if (location !== undefined && location.bytes >= contentBytesOf(location)) plain.add(blob);
     }
     if (bytesOfSpans(proposed.filter(({ blob }) => plain.has(blob))) <= bytes) return proposed;
@@ -211,7 +211,7 @@ bytes = bytes + contentBytesOf(location);
 
   /** Says why a new blob cannot be stored. On a full pool, the space of the blobs that were replaced so far is freed first. */
   async #lackOfRoom(storageClass: number, bytes: number): Promise<Obstacle | undefined> {
-    const { storage, space } = this.parts;
+    const { storage, space } = this.dependencies;
     const { freedBytes } = this.run.totals;
     if (!storage.storesInFullAs(storageClass)) return 'unhealthy';
     const hasRoom = (): boolean => space.freeBytesOf(storageClass) >= bytes + storage.blobBytesMax;

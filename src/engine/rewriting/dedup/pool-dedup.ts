@@ -2,7 +2,7 @@
 import { savingKey, savingSchema, type Saving } from '../../../metadata/index/schema/dedup-rows.js';
 import { encodeSetting, jsonSetting } from '../../../metadata/index/schema/pool-rows.js';
 import { HashTable } from './hash-table.js';
-import type { DedupParts, DedupRun } from './parts.js';
+import type { DedupDependencies, DedupRun } from './dependencies.js';
 import { Pass } from './pass.js';
 import { countSavedBytes } from './saving.js';
 
@@ -11,34 +11,34 @@ export class PoolDedup {
   countMs = 0;
   readonly #table: HashTable;
 
-  constructor(private readonly parts: DedupParts) {
-    this.#table = new HashTable(parts);
+  constructor(private readonly dependencies: DedupDependencies) {
+    this.#table = new HashTable(dependencies);
   }
 
   /** The data of all files, versions and snapshots. Shared data counts once for each. */
   get contentBytes(): number {
-    const { counters, snapshots } = this.parts.metadataStore;
+    const { counters, snapshots } = this.dependencies.metadataStore;
     return counters.usedBytes + snapshots.totals.savedBytes;
   }
 
   /** Only one pass may run at a time. */
   async pass(run: DedupRun): Promise<void> {
     const { totals } = run;
-    await new Pass(this.parts, this.#table, run).all();
+    await new Pass(this.dependencies, this.#table, run).all();
     if (totals.leftBytes.full === 0 || totals.freedBytes <= 0) return;
     // The freed space may suffice for the blobs that found no room. A new number makes all that was left due again.
     Object.assign(totals.leftBytes, { unhealthy: 0, full: 0, changing: 0 });
-    await new Pass(this.parts, this.#table, { ...run, number: this.parts.metadataStore.index.headPosition + 1 }).all();
+    await new Pass(this.dependencies, this.#table, { ...run, number: this.dependencies.metadataStore.index.headPosition + 1 }).all();
   }
 
   /** Returns the last count, or undefined if the pool was never deduplicated. */
   saving(): Promise<Saving | undefined> {
-    return jsonSetting(this.parts.metadataStore.index, savingKey(), savingSchema);
+    return jsonSetting(this.dependencies.metadataStore.index, savingKey(), savingSchema);
   }
 
   /** Removes the hashes of deleted data, and counts and records the saving. */
   async count(pause: () => Promise<void>): Promise<Saving> {
-    const { metadataStore, clock } = this.parts;
+    const { metadataStore, clock } = this.dependencies;
     const { contentBytes } = this;
     await this.#table.sweep(pause);
     let workMs = 0;

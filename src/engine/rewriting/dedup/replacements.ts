@@ -15,7 +15,7 @@ import { referencesTo, unchangedUsers, type BlobUser } from '../../namespace/pac
 import { copiesIn, inOrder, storedSpan } from './copies.js';
 import type { ChunkPart, HashTable } from './hash-table.js';
 import type { Originals } from './originals.js';
-import { usersLeft, type DedupParts, type DedupRun } from './parts.js';
+import { usersLeft, type DedupDependencies, type DedupRun } from './dependencies.js';
 
 export interface Replacement {
   readonly location: Location;
@@ -42,16 +42,16 @@ export class Replacements {
   #oldBytes = 0;
 
   constructor(
-    private readonly parts: DedupParts & { readonly table: HashTable; readonly originals: Originals },
+    private readonly dependencies: DedupDependencies & { readonly table: HashTable; readonly originals: Originals },
     private readonly run: DedupRun,
     private readonly storageClass: number,
   ) {
-    this.#rewriter = new BlobRewriter(parts);
+    this.#rewriter = new BlobRewriter(dependencies);
   }
 
   /** If this is false, the unique data of any further blob fits, because a tenth of that blob is a duplicate. */
   get isDue(): boolean {
-    const bytesMax = Math.min(PACK_BYTES_MAX, this.parts.storage.blobBytesMax * DEDUP_SHARE_MIN);
+    const bytesMax = Math.min(PACK_BYTES_MAX, this.dependencies.storage.blobBytesMax * DEDUP_SHARE_MIN);
     return this.bytes === 0 || this.bytes >= bytesMax || this.#extents >= PACK_EXTENTS_MAX || this.#oldBytes >= DEDUP_WAITING_BYTES_MAX;
   }
 
@@ -91,12 +91,12 @@ export class Replacements {
     const waiting = [...this.#waiting.values()];
     await this.#rewriter.withNewBlob(this.#data, this.storageClass, async ({ blob, bytes }) => {
       await this.#replaceAll(blob);
-      if ((await referencesTo(this.parts.metadataStore, blob)) === 1) return;
+      if ((await referencesTo(this.dependencies.metadataStore, blob)) === 1) return;
       this.run.totals.freedBytes -= bytes;
       const chunks = waiting.flatMap((each) =>
         each.chunks.flatMap((part) => this.#moved(part, blob).map((copy) => ({ ...part, ...copy }))),
       );
-      await this.parts.table.record(blob, waiting.every(({ isFinished }) => isFinished) ? FINISHED : this.run.number, chunks);
+      await this.dependencies.table.record(blob, waiting.every(({ isFinished }) => isFinished) ? FINISHED : this.run.number, chunks);
     });
   }
 
@@ -114,7 +114,7 @@ export class Replacements {
         totals.freedBytes += location.bytes;
       else {
         totals.leftBytes.changing += contentBytesOf(location);
-        await this.parts.table.record(location.blob, number);
+        await this.dependencies.table.record(location.blob, number);
       }
     }
   }
@@ -122,13 +122,13 @@ export class Replacements {
   /** The run may have been paused for days since the comparison. */
   async #areIntact(copies: readonly Copy[], fresh: BlobId): Promise<boolean> {
     for (const blob of new Set(copies.map((copy) => copy.blob)))
-      if (blob !== fresh && !(await this.parts.originals.isIntact(blob))) return false;
+      if (blob !== fresh && !(await this.dependencies.originals.isIntact(blob))) return false;
     return true;
   }
 
   /** Returns false if the blob still has extents. None is moved if some have appeared or changed since the search. */
   async #replace(blob: BlobId, found: readonly BlobUser[], copies: readonly Copy[]): Promise<boolean> {
-    const { metadataStore, clock } = this.parts;
+    const { metadataStore, clock } = this.dependencies;
     const users = await unchangedUsers(metadataStore, found, () => clock.yield());
     if (users.length === (await usersLeft(metadataStore, blob)))
       await this.#rewriter.move(
@@ -141,7 +141,7 @@ export class Replacements {
   /** An original may have been deleted, or lost a disk, since it was compared. */
   async #areFit(step: readonly Moved[]): Promise<boolean> {
     for (const blob of new Set(step.flatMap(({ extents }) => extents.map((extent) => extent.blob))))
-      if ((await this.parts.originals.judge(blob, this.storageClass)) !== 'fit') return false;
+      if ((await this.dependencies.originals.judge(blob, this.storageClass)) !== 'fit') return false;
     return true;
   }
 }

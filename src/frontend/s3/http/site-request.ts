@@ -9,7 +9,7 @@ import type { Incoming } from './incoming.js';
 import type { RequestRecord } from './request-record.js';
 import type { Ticket } from './ticket.js';
 
-interface Parts {
+interface RequestFields {
   readonly method: string;
   readonly url: string;
   readonly client: Client;
@@ -23,7 +23,7 @@ interface Parts {
   readonly signed: ((sender: string) => void) | undefined;
 }
 
-export function screenedRequest(parts: Pick<Parts, 'method' | 'url' | 'client' | 'incoming' | 'ticket' | 'signed'>): ScreenedRequest {
+export function screenedRequest(parts: Pick<RequestFields, 'method' | 'url' | 'client' | 'incoming' | 'ticket' | 'signed'>): ScreenedRequest {
   const { method, url, client, incoming, ticket, signed } = parts;
   return {
     method,
@@ -39,7 +39,7 @@ export function screenedRequest(parts: Pick<Parts, 'method' | 'url' | 'client' |
   };
 }
 
-export function siteRequest(parts: Parts): SiteRequest {
+export function siteRequest(parts: RequestFields): SiteRequest {
   const { incoming, record } = parts;
   return {
     ...screenedRequest(parts),
@@ -60,7 +60,7 @@ export function siteRequest(parts: Parts): SiteRequest {
   };
 }
 
-async function runS3(parts: Parts, identity: Identity, path: string): Promise<S3Response> {
+async function runS3(parts: RequestFields, identity: Identity, path: string): Promise<S3Response> {
   const { method, client, incoming, ticket, record, handler, resources, nowSeconds } = parts;
   record.target = parseRequestUri(path, '', undefined);
 const { bucket, key, query, repeats } = record.target;

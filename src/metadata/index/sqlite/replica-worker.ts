@@ -36,7 +36,7 @@ import { SqliteFile, stageRows } from './sqlite-file.js';
 import type { Job, JobAnswers, ReplicaUse, Reply, Request, RunFiles, ThreadData, VerifyStep } from './worker-jobs.js';
 
 // Batches are background work: no request waits for them directly.
-nativeIo().stayBehind();
+nativeIo().restorePriority();
 
 const { master } = workerData as ThreadData;
 const keys = master === undefined ? undefined : new PoolKeys(master);

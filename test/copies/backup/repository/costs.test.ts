@@ -6,7 +6,7 @@ import { PACK_BYTES } from '../../../../src/copies/backup/limits.js';
 import { Expiry } from '../../../../src/copies/backup/repository/expiry.js';
 import { Objects } from '../../../../src/copies/backup/repository/packs/objects.js';
 import { Sealer } from '../../../../src/copies/backup/repository/packs/sealer.js';
-import { RepositoryParts } from '../../../../src/copies/backup/repository/parts.js';
+import { RepositoryDependencies } from '../../../../src/copies/backup/repository/dependencies.js';
 import {
   data,
   digestOf,
@@ -96,7 +96,7 @@ t.test('a sweep in several passes keeps the same', async (t) => {
   const other = backup.copy();
 const { options, bucket, key } = backup;
   await (await other.open()).expire([one], { isThorough: true });
-  const parts = new RepositoryParts(
+  const parts = new RepositoryDependencies(
     await Objects.open(bucket.client(), options),
     new Sealer(key, options.random),
     options.clock,

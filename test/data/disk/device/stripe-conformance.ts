@@ -145,7 +145,7 @@ const stored = records[shard];
   t.ok((await recordOf({ ...five, offset: five.offset + (4 << 20) })).equals(await recordOf(five)));
 }
 
-/** A caller in a hurry does not wait for one disk of many; but for as many as it needs it does. */
+/** A hedged fetch waits only for as many disks as it needs. */
 async function hurries(t: Test, { io, geometry, data, records, hold }: Stored): Promise<void> {
   const [slow, second] = records;
   if (!slow || !second) throw new Error('two records at least');
@@ -153,13 +153,13 @@ async function hurries(t: Test, { io, geometry, data, records, hold }: Stored): 
   const out = Buffer.alloc(data.length);
   const endings: string[] = [];
   const held = new Set<ShardRecord>();
-  const hurried: Promise<void>[] = [];
-  // In a hurry once all disks that are not held have read: each serves what was asked first, first.
-  const hedging = (hurry: () => void): (() => void) => {
+  const hedged: Promise<void>[] = [];
+  // Hedge once all disks that are not held have read. Each disk serves its requests in order.
+  const hedging = (hedge: () => void): (() => void) => {
     const probes = records
       .filter((record) => !held.has(record))
       .map((record) => io.fetch({ k: 1, m: 0, shardBytes: geometry.shardBytes }, [{ ...record, shard: 0 }], 0, Buffer.alloc(4096)));
-    hurried.push(Promise.all(probes).then(hurry));
+    hedged.push(Promise.all(probes).then(hedge));
     return () => endings.push('ended');
   };
   const release = await hold(slow.file);
@@ -199,7 +199,7 @@ async function hurries(t: Test, { io, geometry, data, records, hold }: Stored): 
   t.same(slow.file.disk.health, before, 'late is no error');
   t.same(await io.fetch(geometry, records, 0, out, hedging), [], 'in time again');
   t.ok(out.equals(data));
-  await Promise.all(hurried);
+  await Promise.all(hedged);
 }
 
 /** A read that has given up two busy disks, and then depends on one that hangs, asks the first two again. Only local disks do this. */
@@ -208,8 +208,8 @@ export async function asksAgain(t: Test, subject: StripeSubject): Promise<void> 
   const { io, geometry, data, records, hold } = await store(t, subject, { k: 4, m: 2, shardBytes }, 4 * shardBytes - 5);
   const releases = await Promise.all(records.filter(({ shard }) => [0, 1, 4].includes(shard)).map(({ file }) => hold(file)));
   const out = Buffer.alloc(data.length);
-  const fetching = io.fetch(geometry, records, 0, out, (hurry) => {
-    const timer = setInterval(hurry, 50);
+  const fetching = io.fetch(geometry, records, 0, out, (hedge) => {
+    const timer = setInterval(hedge, 50);
     return () => clearInterval(timer);
   });
   await new Promise((resolve) => setTimeout(resolve, 500));

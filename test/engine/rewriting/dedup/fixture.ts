@@ -2,7 +2,7 @@
 import { must } from '../../../../src/base/assert.js';
 import { decodeExtent } from '../../../../src/metadata/index/schema/extent-row.js';
 import { parseExtentKey } from '../../../../src/metadata/index/schema/tables.js';
-import type { DedupRun, DedupTotals } from '../../../../src/engine/rewriting/dedup/parts.js';
+import type { DedupRun, DedupTotals } from '../../../../src/engine/rewriting/dedup/dependencies.js';
 import { root, ROOT, rowsByTable, type Pool } from '../../namespace/fixture.js';
 
 export const CHUNK = 8192;

@@ -12,7 +12,7 @@ import type { ChunkMemory } from './memory.js';
 import type { MetadataStore } from '../transactions/metadata-store.js';
 import type { Storage } from '../../../data/storage/api/storage.js';
 
-export interface CoreParts {
+export interface CoreDependencies {
   readonly index: IndexStore;
   readonly storage: Storage;
   readonly clock: Clock;

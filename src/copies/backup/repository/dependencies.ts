@@ -14,7 +14,7 @@ import { Trees } from './tree.js';
 /** Work on cached nodes lets the event loop run this often. */
 const BUSY_MS_MAX = 8;
 
-export class RepositoryParts {
+export class RepositoryDependencies {
   readonly log: Log;
   readonly packs: PackReader;
   readonly trees: Trees;

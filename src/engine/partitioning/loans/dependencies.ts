@@ -1,11 +1,11 @@
 /** What the lending and the borrowing side of a partition share: their dependencies, and the link to the other partitions. */
-import type { NamespaceParts } from '../../namespace/parts.js';
+import type { NamespaceDependencies } from '../../namespace/dependencies.js';
 import { allEnded } from '../../../base/async/in-parallel.js';
 import { OperatingError } from '../../../base/errors.js';
 import type { LoanCall, LoanPeers } from '../../namespace/api/loans.js';
 
-export interface LoanParts extends Pick<
-  NamespaceParts,
+export interface LoanDependencies extends Pick<
+  NamespaceDependencies,
   'metadataStore' | 'storage' | 'space' | 'pins' | 'clock' | 'tasks' | 'log' | 'stopped' | 'epoch' | 'newWriteBackId'
 > {
   readonly changes: { first(feature: 'loans', body: () => Promise<void>): Promise<void> };
@@ -16,13 +16,13 @@ export interface LoanParts extends Pick<
 }
 
 /** Must precede the first row of a loan. @throws OperatingError EROFS */
-export async function requireLoans({ metadataStore, changes, checkWritable }: LoanParts): Promise<void> {
+export async function requireLoans({ metadataStore, changes, checkWritable }: LoanDependencies): Promise<void> {
   checkWritable();
   if (!metadataStore.features.has('loans')) await changes.first('loans', () => Promise.resolve());
 }
 
 /** Returns undefined if the row is absent or damaged. */
-export function readable<T>({ metadataStore }: LoanParts, bytes: Buffer | undefined, decode: (bytes: Buffer) => T): T | undefined {
+export function readable<T>({ metadataStore }: LoanDependencies, bytes: Buffer | undefined, decode: (bytes: Buffer) => T): T | undefined {
   return metadataStore.unlessDamaged('a loan', () => bytes && decode(bytes));
 }
 

@@ -1,5 +1,5 @@
 /** What the files of this folder share: their view of the namespace, and their kind of transaction. */
-import type { NamespaceParts } from '../../namespace/parts.js';
+import type { NamespaceDependencies } from '../../namespace/dependencies.js';
 import { must } from '../../../base/assert.js';
 import type { Time } from '../../../base/async/clock.js';
 import type { BlobId } from '../../../base/data/ids.js';
@@ -16,8 +16,8 @@ import type { MetadataTransaction } from '../../namespace/transactions/metadata-
 import type { QuotaKeeper } from '../../namespace/tree/quota-keeper.js';
 import type { WriteBack } from '../../namespace/write/write-back.js';
 
-export interface RangeParts extends Pick<
-  NamespaceParts,
+export interface RangeDependencies extends Pick<
+  NamespaceDependencies,
   'metadataStore' | 'activeInodes' | 'packer' | 'xattrs' | 'tasks' | 'clock' | 'epoch'
 > {
   readonly objects: PoolObjects;
@@ -29,7 +29,7 @@ export interface RangeParts extends Pick<
 }
 
 /** A move changes nothing that a client sees. Its transactions keep no version and raise no event, and no lock or quota refuses them. */
-export function moveStep<T>({ objects }: RangeParts, body: (change: MetadataTransaction, now: Time) => Promise<T>): Promise<T> {
+export function moveStep<T>({ objects }: RangeDependencies, body: (change: MetadataTransaction, now: Time) => Promise<T>): Promise<T> {
   return objects.changes.commit((change, now) => {
     change.skipVersioning();
     change.reports?.only();

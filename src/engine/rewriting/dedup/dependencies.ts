@@ -8,7 +8,7 @@ import type { Space } from '../../namespace/content/space.js';
 import type { RewriterOptions } from '../../namespace/packing/blob-rewriter.js';
 import { referencesTo } from '../../namespace/packing/blob-users.js';
 
-export interface DedupParts extends RewriterOptions {
+export interface DedupDependencies extends RewriterOptions {
   readonly space: Space;
 }
 
@@ -43,7 +43,7 @@ export interface DedupRun {
 }
 
 /** Returns false if the blob is gone, unreadable or too short. */
-export async function readBlob({ metadataStore, storage, pins }: DedupParts, blob: BlobId, offset: number, out: Buffer): Promise<boolean> {
+export async function readBlob({ metadataStore, storage, pins }: DedupDependencies, blob: BlobId, offset: number, out: Buffer): Promise<boolean> {
   const reading = pins.with(blob, async () => {
     const location = await metadataStore.locations.find(blob);
     if (location === undefined || offset + out.length > contentBytesOf(location)) return false;
@@ -54,6 +54,6 @@ export async function readBlob({ metadataStore, storage, pins }: DedupParts, blo
 }
 
 /** Returns how many extents and write-backs refer to one of this pool's own blobs, which may be gone. */
-export async function usersLeft(metadataStore: DedupParts['metadataStore'], blob: BlobId): Promise<number> {
+export async function usersLeft(metadataStore: DedupDependencies['metadataStore'], blob: BlobId): Promise<number> {
   return (await metadataStore.index.get(blobKey(blob))) === undefined ? 0 : referencesTo(metadataStore, blob);
 }

@@ -7,7 +7,7 @@ import type { ClusterSettings } from '../../../pool/config/cluster-settings.js';
 import type { Folders } from '../../../pool/config/folders.js';
 import type { PoolDefinition } from '../../../pool/config/pool-definition.js';
 
-export interface NodeParts {
+export interface NodeDependencies {
   readonly folders: Folders;
   readonly definition: PoolDefinition;
   readonly cluster: ClusterSettings;

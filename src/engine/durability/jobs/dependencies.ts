@@ -7,7 +7,7 @@ import type { Usage } from './pace.js';
 import type { IndexStore } from '../../../metadata/index/api/index-store.js';
 import type { Storage } from '../../../data/storage/api/storage.js';
 
-export interface ServiceParts {
+export interface ServiceDependencies {
   readonly index: IndexStore;
   readonly storage: Storage;
   readonly diskSet: DiskSet;
